@@ -120,6 +120,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	if q.Group != 0 {
 		o.Features.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
 	}
+	if q.Durable {
+		o.Features.Lingers = func() bool { return b.Adopted(upgrade.LingeringWrites) }
+	}
 	o.Router.Outdated, o.Host.InOutage, o.Host.Withdrawn = b.cluster.Outdated, b.cluster.InOutage, b.cluster.Withdrawn
 	o.Tenant, o.Features.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
 	o.Router.WhenReachable = b.sender.WhenReachable

@@ -246,7 +246,7 @@ func (d *Deliveries) push(inline bool) {
 		if s.Outcome == queue.Ack {
 			d.ch.partners.countQueue(s.Handle, msgstat.Acknowledged, n)
 		}
-		s.Inline = inline
+		s.Inline, s.More = inline, inline && d.ch.more
 		s.Handle.Settle(s)
 		d.settled[i] = nil
 	}

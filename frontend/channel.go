@@ -18,6 +18,7 @@ type Channel struct {
 	id       uint16
 	owner    Owner
 	partners *partners // may be nil
+	more     bool      // within FlushAhead
 	// Status reports read these under c.mu. The slice is replaced, never changed in place.
 	publishers []*Publisher
 	past       msgstat.Counts // of closed publishers
@@ -82,6 +83,20 @@ func (ch *Channel) Flush(inline bool) {
 		p.rest()
 	}
 	d.flush(inline)
+}
+
+// FlushAhead is an inline Flush that another request follows at once. Both then share a write to
+// another node.
+func (ch *Channel) FlushAhead() {
+	ch.more = true
+	ch.Flush(true)
+	ch.more = false
+}
+
+// StopsAtOnce reports whether Flush and Stop would wait for no quota and no queue's answer.
+func (ch *Channel) StopsAtOnce() bool {
+	held := ch.c.publishBuffer.Load()
+	return !ch.Deliveries.consumed && (held == nil || held.weight.Load() == 0) && !ch.c.flow.full()
 }
 
 // Stop closes the publishers, cancels the consumers and requeues unsettled deliveries. It waits for

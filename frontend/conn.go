@@ -82,6 +82,7 @@ type Conn struct {
 	reported uint64            // the part of In.Total that the stats include
 	due      time.Duration     // since born: when the pause of takeTurn ends
 	pacer    readPacer
+	errands  *errands // nil until RunErrand
 
 	// These are safe for concurrent use.
 	flow          flow
@@ -98,6 +99,7 @@ type Conn struct {
 	received      atomic.Uint64 // bytes
 	reads         atomic.Uint64
 	paused        atomic.Int32  // calls of Suspend without their Resume
+	pausing       atomic.Bool   // the reader is in a spell of its pacer
 	blocked       atomic.Bool   // the reader waits for the end of an alarm
 	refused       atomic.Bool   // a login has failed
 	blockDue      atomic.Bool   // the client has published during an alarm
@@ -220,13 +222,19 @@ func (c *Conn) read() error {
 		if err != nil {
 			return err
 		}
-		c.client.Flush()
+		errand := c.errands != nil && c.errands.next != nil
+		if !errand {
+			c.client.Flush()
+		}
 		c.sample.End(begin)
 		if c.frame > 0 && len(c.In.Unread()) < unread {
 			c.releaseFrame()
 		}
 		c.stats.reads.Add(1)
 		c.reportRead()
+		if errand && !c.runErrand() {
+			return errIdle
+		}
 		if c.blockDue.Load() {
 			c.In.Park() // the wait may be long
 			c.waitForAlarm(0)

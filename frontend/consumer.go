@@ -189,6 +189,7 @@ type Deliveries struct {
 	hint     *sizeHint // may be nil
 	acks     []ackRun
 	settled  []*queue.Settlement // not pushed to the queues yet
+	consumed bool                // the channel has had a consumer
 	tx       bool
 	held     []heldAck // acknowledgements of the open transaction
 }
@@ -287,7 +288,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	d.c.Cluster.Charge(c.charged)
 	c.announced = m.Silent
 	d.unlist(tag)
-	d.consumers[tag] = c
+	d.consumers[tag], d.consumed = c, true
 	d.mu.Unlock()
 	if err := c.handle.Consume(&c.Consumer); err != nil {
 		d.forget(c)
@@ -342,14 +343,18 @@ func (d *Deliveries) Cancel(tag string) {
 	}
 	d.mu.Lock()
 	c := d.consumers[tag]
+	full := c != nil && c.Prefetch > 0 && c.unacked >= uint64(c.Prefetch)
 	d.unlist(tag)
 	d.mu.Unlock()
-	if c != nil {
+	if c == nil {
+		return
+	}
+	if !full {
 		// As in RabbitMQ, earlier acknowledgements release further deliveries before the
 		// cancellation. Status makes the queue serve its consumers first.
 		_, _ = c.handle.Status()
-		c.handle.Cancel(&c.Consumer)
 	}
+	c.handle.Cancel(&c.Consumer)
 }
 
 // cancelled ends a consumer whose queue is deleted or unreachable.

@@ -37,7 +37,8 @@
 //
 // Waking a goroutine costs more than moving a few messages. So if a small chunk goes to one idle
 // queue, the reader does that queue's work on its own goroutine ("inline"), and also writes as many
-// deliveries as the consumer's socket accepts without blocking.
+// deliveries as the consumer's socket accepts without blocking. It may even run a request that can
+// wait (errand.go).
 //
 // # Backpressure and fairness
 //

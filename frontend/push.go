@@ -53,10 +53,18 @@ func (p *Publisher) Push(inline bool) {
 // another goroutine would cost more.
 const littleInput = 8 << 10
 
+// inlineInput returns littleInput, or more for a reader that would only pause meanwhile.
+func (c *Conn) inlineInput() int {
+	if c.pausing.Load() {
+		return maxPacedRead
+	}
+	return littleInput
+}
+
 // push passes the pending blocks to their queues. tx is the batch of a committing transaction, or
 // nil.
 func (p *Publisher) push(tx *queue.Batch, inline bool) {
-	inline = inline && len(p.pending) == 1 && p.pending[0].block.Size() <= littleInput
+	inline = inline && len(p.pending) == 1 && p.pending[0].block.Size() <= p.c.inlineInput()
 	batch := tx
 	if p.first != 0 {
 		batch = &queue.Batch{First: p.first, Last: p.seq, Complete: p.complete}
@@ -78,7 +86,8 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	}
 	for i := range p.pending {
 		b := &p.pending[i]
-		pub := &queue.Publication{Block: b.block, Buffer: b.buffer, Batch: batch, Flow: &p.c.flow, Inline: inline}
+		pub := &queue.Publication{Block: b.block, Buffer: b.buffer, Batch: batch, Flow: &p.c.flow, Inline: inline,
+			More: inline && p.ch.more, Unawaited: batch == nil}
 		if batch != nil {
 			if p.first != 0 && b.seqs == nil && (b.first != batch.First || b.block.Count != int(batch.Last-batch.First+1)) {
 				b.list(b.block.Count)

@@ -81,7 +81,11 @@ func (c *Conn) paceReads(bytes int) {
 			c.pacer.sent, messages = sent, 0
 		}
 	}
-	if c.pacer.next(now, messages, bytes) {
+	pauses := c.pacer.next(now, messages, bytes)
+	if c.pausing.Load() != pauses {
+		c.pausing.Store(pauses)
+	}
+	if pauses {
 		socket.SetLowWater(c.In.Raw(), maxPacedRead) // else each arrival would still wake the poller
 		time.Sleep(readPause)
 		socket.SetLowWater(c.In.Raw(), 1)

@@ -162,6 +162,7 @@ func (r *replyConsumer) Publish(p *queue.Publication) {
 // deliver sends the messages to the requester, or drops them if its outbox overflows.
 func (r *replyConsumer) deliver(b *block.Block) {
 	d := r.del
+	defer d.c.Out.Flush(b.Count == 1) // after the locks are released
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	count := b.Count
@@ -173,7 +174,7 @@ func (r *replyConsumer) deliver(b *block.Block) {
 	}
 	out := d.c.Out
 	out.Lock()
-	defer out.UnlockAndWrite()
+	defer out.UnlockForFlush()
 	switch {
 	case out.Stopped() || out.Broken():
 	case count > 0 && !out.Overflows():

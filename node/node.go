@@ -174,7 +174,8 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	pprof.SetGoroutineLabels(storeLabels)
 	n.store, err = n.openStore(store.Options{
 		Replicated:     groups.Replicated,
-		Lean:           n.storesLean,
+		Lean:           n.adopts(upgrade.LeanBlocks),
+		Redo:           n.adopts(upgrade.RedoRecords),
 		ReferenceBytes: cfg.Memory.Limit / 32,
 		Dir:            messagesDir(n.dir.Path()),
 		Sync:           store.SyncMode(cfg.Store.Sync),

@@ -46,6 +46,14 @@ func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
 	return list
 }
 
+// adopts returns a test for a change, for the parts that start before the broker.
+func (n *Node) adopts(c upgrade.Change) func() bool {
+	return func() bool {
+		b := n.clustered.Load()
+		return b != nil && b.Adopted(c)
+	}
+}
+
 // stagedSettings leaves out the values, because a plan needs only the tag monitoring.
 func stagedSettings(s *config.Stages) (list []upgrade.Setting) {
 	if s == nil {
@@ -55,10 +63,4 @@ func stagedSettings(s *config.Stages) (list []upgrade.Setting) {
 		list = append(list, upgrade.Setting{Key: c.Key, Text: "takes its value from " + s.After.Source(c.Key).String()})
 	}
 	return list
-}
-
-// storesLean implements store.Options.Lean.
-func (n *Node) storesLean() bool {
-	b := n.clustered.Load()
-	return b != nil && b.Adopted(upgrade.LeanBlocks)
 }

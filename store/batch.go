@@ -138,6 +138,7 @@ func (c *committer) set(key, value []byte) {
 
 func (c *committer) removeKey(key []byte) {
 	c.room(1, int64(len(key)))
+	c.redo.note(redoDelete, key, nil)
 	if err := c.txn.Delete(key); err != nil {
 		c.txnErr = errors.Join(c.txnErr, err)
 	}
@@ -160,6 +161,9 @@ func (c *committer) add(e *badger.Entry, inline int64) {
 	c.size += entryOverhead + int64(len(e.Key)) + inline
 	if len(e.Value) >= c.s.opt.Inline {
 		c.values += int64(logEntryBytes + len(e.Key) + len(e.Value))
+		c.redo.note(redoLogged, e.Key, e.Value)
+	} else {
+		c.redo.note(redoInline, e.Key, e.Value)
 	}
 }
 
@@ -195,6 +199,7 @@ func (c *committer) flush() error {
 		err = c.commitTxn(c.txn, logBytes(c.count, bytes), c.values)
 		c.s.memtable.add(c.count, bytes)
 		c.dirtyKeys, c.dirtyValues = true, c.dirtyValues || c.values > 0
+		c.redo.seal(c.s.version.Load())
 		c.s.releaseVersions()
 	}
 	c.settle(err == nil)
@@ -202,6 +207,7 @@ func (c *committer) flush() error {
 	c.txn, c.values = nil, 0
 	if err != nil {
 		c.txnErr = err
+		c.redo.abandon()
 		err = fmt.Errorf("store: writing: %w", spaceError(err))
 		for i := c.first; i < len(c.group); i++ {
 			if c.group[i].err == nil {

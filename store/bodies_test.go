@@ -22,7 +22,7 @@ const noTick = 40_000 * time.Hour
 
 // leanOptions leave the janitor's jobs to the test, see tidy.
 func leanOptions(dir string) Options {
-	return Options{Dir: dir, Lean: yes, MemTable: 512 << 10, ValueFile: 16 << 20, tick: noTick, keysLag: time.Hour,
+	return Options{Dir: dir, Lean: yes, Redo: yes, MemTable: 512 << 10, ValueFile: 16 << 20, tick: noTick, keysLag: time.Hour,
 		LazyInterval: time.Millisecond, Logger: slog.New(slog.DiscardHandler)}
 }
 
@@ -103,6 +103,7 @@ func TestBodyIsStoredOnce(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{block.SharedBody, 100_000, partLen + 10} {
 		opt, body := leanOptions(t.TempDir()), noise(1, size)
+		opt.Redo = nil // only blocks and bodies are logged
 		s := openAt(t, opt)
 		ops := []*block.Op{copies(1, 0, body), copies(2, 7, body), copies(3, 9, body)}
 		must(t, do(t, s, ops[0]))

@@ -18,13 +18,12 @@ import (
 
 // committer writes submitted ops, one group at a time. Its goroutine owns all fields.
 type committer struct {
-	s        *Store
-	held     holdback
-	nextPoll time.Time // of held
-	pending  opList
-	urgent   bool      // pending holds an op that is not lazy
-	since    time.Time // arrival of the oldest pending op
-	sync     *syncer
+	s       *Store
+	held    holdback
+	pending opList
+	urgent  bool      // pending holds an op that is not lazy
+	since   time.Time // arrival of the oldest pending op
+	sync    *syncer
 
 	keyLog, valueLog *activeLog
 	replayed         bool // Open has replayed the value log
@@ -37,6 +36,7 @@ type committer struct {
 	dirtyAcks  bool // the unsynced keys include some that a replay does not restore
 	keysSynced time.Time
 	toReplay   int64 // bytes that a power cut would leave for the replay
+	redo       redoList
 
 	// gone is the set of blocks with a stored bitmap of settled records. Deleting any other block
 	// needs no second tombstone. A queue that is consumed in order has one or two entries.
@@ -119,8 +119,8 @@ func (c *committer) run(stop <-chan struct{}) {
 			c.commit()
 			continue
 		}
-		if c.s.in.polled.Load() {
-			lazy.Reset(time.Until(c.nextPoll))
+		if poll := c.s.in.nextPoll.Load(); poll != 0 {
+			lazy.Reset(time.Duration(poll - clock.Steady(time.Now())))
 		} else if c.pending.first != nil {
 			lazy.Reset(c.s.opt.LazyInterval - time.Since(c.since))
 		} else if c.refused.first != nil {
@@ -157,31 +157,30 @@ func (c *committer) close() {
 
 // collect moves what was submitted to pending or held.
 func (c *committer) collect() {
-	for op := c.s.in.take(); op != nil; {
-		next := op.Next
+	in := &c.s.in
+	for op := in.take(); op != nil; {
+		next, poll := op.Next, in.nextPoll.Load()
+		if op.Due != 0 && (poll == 0 || !servesDue(poll, op.Due)) {
+			in.nextPoll.Store(min(pollFor(op.Due), cmp.Or(poll, always)))
+		}
 		c.held.add(op)
 		op = next
 	}
-	if len(c.held.queues) > 0 && !c.s.in.polled.Swap(true) {
-		c.nextPoll = time.Now().Add(holdTick)
-	}
 }
 
-// poll moves the held ops that are due to pending, once in holdTick. A tick without any ends the
-// polling.
+// poll moves the held ops that are due to pending, if it is time. A poll without any ends the polling.
 func (c *committer) poll() {
-	if !c.s.in.polled.Load() {
+	in, now := &c.s.in, clock.Steady(time.Now())
+	switch poll := in.nextPoll.Load(); {
+	case poll == 0 || now < poll:
 		return
-	}
-	switch now := time.Now(); {
-	case now.Before(c.nextPoll):
 	case len(c.held.queues) == 0:
-		c.s.in.polled.Store(false)
-		c.collect()
+		in.nextPoll.Store(0)
 	default:
-		c.nextPoll = now.Add(holdTick)
-		c.held.release(clock.Steady(now))
+		c.held.release(now)
+		in.nextPoll.Store(pollFor(c.held.nextDue()))
 	}
+	c.collect()
 }
 
 // enlist adds op to pending.
@@ -264,7 +263,7 @@ func (c *committer) commit() {
 		c.complete(bytes)
 	}
 	// Acknowledgements stay behind the confirms by about keysLag at most. No confirm waits for that.
-	if needSync && c.s.opt.Sync == SyncAlways && c.dirtyAcks && time.Since(c.keysSynced) >= c.s.opt.keysLag {
+	if needSync && c.s.opt.Sync == SyncAlways && c.acksLag() {
 		_ = c.syncNow() // fail has recorded any error
 	}
 }
@@ -328,8 +327,14 @@ func (s *Store) Floor() int64 { return max(s.opt.MinFree, s.opt.MinFree/2+s.comp
 // Room returns how many more bytes puts may take. It is negative below the floor.
 func (s *Store) Room() int64 { return s.FreeBytes() - s.Floor() }
 
+// acksLag reports whether acknowledgements have waited long enough to become durable.
+func (c *committer) acksLag() bool { return c.dirtyAcks && time.Since(c.keysSynced) >= c.s.opt.keysLag }
+
 // syncGroup makes the current group durable, with one sync if a replay can restore its keys.
 func (c *committer) syncGroup() error {
+	if (c.needKeys || c.acksLag()) && c.mayRedo() {
+		c.writeRedo()
+	}
 	if c.needKeys {
 		return c.syncNow()
 	}
@@ -352,6 +357,9 @@ func (c *committer) syncNow() error {
 	c.dirtyKeys, c.dirtyValues, c.dirtyAcks = false, false, false
 	c.needKeys, c.keysSynced, c.toReplay = false, time.Now(), 0
 	c.markSynced()
+	if c.running { // the anchor of this run is durable
+		c.redo.restart()
+	}
 	return nil
 }
 

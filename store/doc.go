@@ -29,7 +29,7 @@
 //
 //   - The committer is the only writer. It writes all pending operations as one group and makes
 //     them durable with one or two file syncs. Blocks that consumers are about to acknowledge wait
-//     for that a moment, and are mostly never written (holdback.go).
+//     for that a moment, and are mostly never written (holdback.go). Those that nobody awaits wait too.
 //   - The janitor deletes dropped queues, thins blocks and reclaims space, through the committer.
 //   - The compactor merges tables.
 //   - The pager releases mapped pages, so that a large backlog does not stay resident.
@@ -52,6 +52,7 @@
 //
 // The sync mode decides when else the logs are synced. [SyncAlways] syncs them before it completes
 // any operation but those that the caller allows to wait, such as acknowledgements. A commit that
-// only adds blocks syncs the value log alone, since Open can rebuild their keys (replay.go).
+// only adds blocks syncs the value log alone, since Open can rebuild their keys (replay.go). So do most
+// others, after they have listed their keys there (redo.go).
 // [SyncInterval] syncs both periodically, and [SyncOS] at no other time.
 package store

@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	// holdTick is how often the committer looks at the ops that it holds back. Their arrival does not
-	// wake it, so a message that is acknowledged in time costs the store next to nothing.
-	holdTick = 4 * time.Millisecond
+	// holdTick and maxHoldTick bound the time between two polls, in which the committer looks at the ops
+	// that it holds back. Their arrival seldom wakes it, so a message that is acknowledged in time costs
+	// the store next to nothing.
+	holdTick, maxHoldTick = 4 * time.Millisecond, 25 * time.Millisecond
 	// commitTimeAge is how long after the last commit ops may be held back. The next one is written at
 	// once, which keeps CommitTime current.
 	commitTimeAge = 250 * time.Millisecond
@@ -32,6 +33,15 @@ func (s *Store) timeCommit(began time.Time) {
 	s.commitTime.Store(took)
 	s.holdUntil.Store(clock.Steady(now.Add(commitTimeAge)))
 }
+
+// pollFor returns the time of the poll for an op that is due then.
+func pollFor(due int64) int64 {
+	now := clock.Steady(time.Now())
+	return min(max(due, now+int64(holdTick)), now+int64(maxHoldTick))
+}
+
+// servesDue reports whether a poll comes in time for an op with this block.Op.Due.
+func servesDue(poll, due int64) bool { return due != 0 && poll-int64(holdTick) <= due }
 
 // holdback keeps ops with block.Op.Due from the commits until they are due or withdrawn. Only ops
 // that concern one other queue may overtake them. It belongs to the committer.
@@ -73,6 +83,15 @@ func (h *holdback) release(now int64) {
 	for queue := range h.queues {
 		h.releaseQueue(queue, now)
 	}
+}
+
+// nextDue returns when release has something to do.
+func (h *holdback) nextDue() int64 {
+	due := int64(always)
+	for _, list := range h.queues {
+		due = min(due, list.first.Due)
+	}
+	return due
 }
 
 func (h *holdback) releaseQueue(queue uint64, now int64) {

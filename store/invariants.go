@@ -74,6 +74,9 @@ func (c *committer) checkDurable(r result) {
 	if writes {
 		c.checkedVersion = r.after + 1
 	}
+	if c.redo.written <= s.mark.values {
+		synced = max(synced, c.redo.written)
+	}
 	s.assert(!promised || synced >= c.checkedVersion, "a completed op is durable")
 }
 

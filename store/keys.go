@@ -15,6 +15,7 @@ import (
 //	't' | queue 8 | base 8 | size 4    state; the value is its CRC-32C, little endian, and its bytes
 //	's' | epoch 8 | queue 8 | desc 32  a spilled block of the run of the node that began at epoch
 //	'x' | block's key | part 4         further parts of a value longer than partLen
+//	'r'                                a redo record, see redo.go
 //	'y'                                the anchor, see replay.go
 //	'z'                                padding, see janitor
 //
@@ -26,6 +27,7 @@ const (
 	prefixBody   = 'c'
 	prefixGone   = 'g'
 	prefixMark   = 'm'
+	prefixRedo   = 'r'
 	prefixSpill  = 's'
 	prefixState  = 't'
 	prefixPart   = 'x'

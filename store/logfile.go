@@ -127,7 +127,7 @@ func nextCandidate(b []byte, at int) int {
 		}
 		for k := at + 5; k < at+5+6 && k < len(b); k++ {
 			switch b[k] {
-			case prefixBlock, prefixBody, prefixGone, prefixMark, prefixSpill, prefixState, prefixPart, prefixAnchor, '!':
+			case prefixBlock, prefixBody, prefixGone, prefixMark, prefixSpill, prefixState, prefixPart, prefixAnchor, prefixRedo, '!':
 				return at
 			}
 		}

@@ -53,6 +53,7 @@ func (m *memtable) rotated(id uint64) bool {
 
 // rotate syncs the current memtable and its values, and then forces Badger to start a new one.
 func (c *committer) rotate() error {
+	c.redo.abandon()
 	if err := c.syncValues(); err != nil {
 		return err
 	}

@@ -61,6 +61,9 @@ type Options struct {
 	// Slack is the number of garbage bytes in the value log that is left alone while the store is
 	// busy: default 192 MiB.
 	Slack int64
+	// Redo, if set, reports whether the store may write redo records, which release 0.5 would not replay.
+	// It must not block.
+	Redo func() bool
 	// Machine may delay writes, and may declare the data disposable.
 	Machine machine.Machine
 	// Logger is slog.Default() by default.

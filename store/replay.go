@@ -84,8 +84,8 @@ func (s *Store) readAnchor() (version, file uint64, err error) {
 	return version, file, err
 }
 
-// replay writes the marked entries that follow the anchor again. The caller syncs them.
-func (c *committer) replay() error {
+// replay repeats the redo records and marked entries that follow the anchor. The caller syncs them.
+func (c *committer) replay(d damage) error {
 	after, first, err := c.s.readAnchor()
 	if errors.Is(err, badger.ErrKeyNotFound) {
 		return nil // the first commit of each run syncs its keys, so no block depends on a replay
@@ -93,10 +93,22 @@ func (c *committer) replay() error {
 	if err != nil {
 		return err
 	}
-	n, err := c.restore(first, func(e logEntry) (bool, error) {
-		return e.userMeta&userMetaReplay != 0 && e.version > after, nil
+	redo := redoReader{after: after, logged: map[string]uint64{}, changes: map[string]redoChange{}}
+	_, err = c.rewrite(first, func(e logEntry) (bool, error) {
+		redo.read(e)
+		return false, nil
 	})
-	if err != nil || n == 0 {
+	if err != nil {
+		return err
+	}
+	if redo.lost > 0 && !d.index {
+		c.s.damaged(&d, "synced values are missing from the value log", c.s.values, "values", redo.lost)
+	}
+	if err := c.redoKeys(redo.changes, d.index); err != nil {
+		return err
+	}
+	n, err := c.restore(first, func(e logEntry) (bool, error) { return redo.picks(e), nil })
+	if err != nil || n+len(redo.changes) == 0 {
 		return err
 	}
 	c.s.opt.Logger.Info("store: replayed the end of the value log", "blocks", n)

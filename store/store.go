@@ -9,10 +9,12 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -47,7 +49,7 @@ type Store struct {
 	version  atomic.Uint64 // of the last transaction
 	memtable *memtable     // owned by the committer
 	mark     syncMark
-	// commitTime is in nanoseconds. No op is held back beyond holdUntil, by clock.Steady.
+	// commitTime is in nanoseconds. No op is held back that comes after holdUntil, by clock.Steady.
 	commitTime, holdUntil atomic.Int64
 
 	// Badger's limits for one transaction, with a margin for the anchor and the marker that it
@@ -226,7 +228,7 @@ func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err er
 		}
 	}
 	if !clean {
-		if err := c.replay(); err != nil {
+		if err := c.replay(d); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -248,7 +250,7 @@ func (s *Store) Submit(op *block.Op) {
 		}
 		return
 	}
-	if op.Due != 0 && op.Due > s.holdUntil.Load() {
+	if op.Due != 0 && clock.Steady(time.Now()) > s.holdUntil.Load() {
 		op.Due = 0
 	}
 	s.in.push(op)

@@ -44,15 +44,18 @@ func (s *Store) await(kind block.OpKind, keys ...[]byte) error {
 type intake struct {
 	ops  mpsc.Queue[block.Op, *block.Op]
 	wake chan struct{} // capacity 1
-	// polled says that the committer takes the ops within holdTick. It takes them once more after it
-	// has cleared the flag, which push reads after adding its op, so that none is left behind.
-	polled atomic.Bool
+	// nextPoll, unless it is 0, is when the committer takes the ops at the latest, by clock.Steady. It
+	// takes them once more after it has postponed or cleared that time, which push reads after adding
+	// its op, so that none is left behind.
+	nextPoll atomic.Int64
 }
 
 // push adds op. It wakes the committer unless op can wait for the next poll.
 func (q *intake) push(op *block.Op) {
-	patient := op.Due != 0
-	if q.ops.Push(op); !patient || !q.polled.Load() {
+	due, lazy := op.Due, op.Lazy
+	q.ops.Push(op)
+	poll := q.nextPoll.Load()
+	if poll == 0 || !(lazy || servesDue(poll, due)) {
 		tasks.Signal(q.wake)
 	}
 }

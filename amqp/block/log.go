@@ -66,7 +66,7 @@ type Op struct {
 	// InUse says that the owner of an OpGone may still load records that Gone names; see LeanLog.
 	InUse bool
 	// Due, if not 0, lets a [PatientLog] hold the op back until then, by clock.Steady, because it will
-	// probably be withdrawn. Owner must be a [Withdrawer].
+	// probably be withdrawn or grow. Owner must be a [Withdrawer].
 	Due   int64
 	Owner OpOwner // may be nil
 	// With lists ops that are stored atomically with this one. Their Owner, Lazy and With are

@@ -96,6 +96,12 @@ type Publication struct {
 	// Inline lets an idle queue accept and deliver the block on the caller's goroutine. The caller
 	// must hold no lock that Batch, Flow or a Receiver needs.
 	Inline bool
+	// More says that the caller is about to make another request, so a handle does not write to another
+	// node inline.
+	More bool
+	// Unawaited says that no client waits for a confirm. A classic queue may then count Batch down
+	// before it has stored the block, see linger.go.
+	Unawaited bool
 
 	// fresh holds the records' new deduplication keys, or nil if none needs storing or an offset.
 	fresh *freshKeys
@@ -251,8 +257,10 @@ type Settlement struct {
 	// Returns makes a queue that moves pass the settlement on in HandoffState instead of failing
 	// it.
 	Returns bool
-	// Inline is as in Publication.
-	Inline bool
+	// Inline and More are as in Publication.
+	Inline, More bool
+	// Round, if set, receives the round that Inline would run.
+	Round *Round
 	// Lazy says that no client waits for Done, so the settlement needs no commit of its own.
 	Lazy bool
 	// Done, if set, is called when the settlement is durable (for tx.commit) or has failed. It must

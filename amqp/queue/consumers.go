@@ -26,7 +26,7 @@ type consumers struct {
 
 // Consume implements Handle.
 func (q *Queue) Consume(c *Consumer) (err error) {
-	q.ask(!c.Returning, func() {
+	q.askInline(!c.Returning, func() {
 		if q.life.ended() || q.life.is(stateCondemned) || (!q.may(operate) && !c.Returning) {
 			err = q.life.refusal()
 			return
@@ -125,6 +125,17 @@ func (cs *consumers) makeReady(c *Consumer) {
 	}
 }
 
+// takeAtMost reports whether the prefetch limits add up to at most n messages.
+func (cs *consumers) takeAtMost(n int) bool {
+	for _, c := range cs.list {
+		n -= c.Prefetch
+		if n < 0 || c.Prefetch == 0 || c.NoAck {
+			return false
+		}
+	}
+	return true
+}
+
 // reorder follows a change of Settings.LeastBusy.
 func (cs *consumers) reorder() {
 	for _, c := range cs.list {
@@ -135,7 +146,7 @@ func (cs *consumers) reorder() {
 }
 
 // Cancel implements Handle.
-func (q *Queue) Cancel(c *Consumer) { q.call(func() { q.consumers.cancel(c) }) }
+func (q *Queue) Cancel(c *Consumer) { q.askInline(false, func() { q.consumers.cancel(c) }) }
 
 func (cs *consumers) cancel(c *Consumer) {
 	if !c.attached {

@@ -26,7 +26,10 @@ const (
 	// promptCommits is how many commit times an acknowledgement may take on average. A write, too,
 	// waits for the commit in progress and then for its own.
 	promptCommits = 2
-	// largeCommits replaces it for large bodies, whose writes use up the bandwidth of the disk.
+	// maxPromptLoss bounds what that adds to one commit time. On a slow disk, the delay of the confirm
+	// outweighs the saving.
+	maxPromptLoss = 2 * time.Millisecond
+	// largeCommits replaces both for large bodies, whose writes use up the bandwidth of the disk.
 	largeCommits = 6
 	// graceCommits is how many commit times a write waits, within minGrace and maxGrace.
 	graceCommits       = 12
@@ -56,7 +59,7 @@ func (g *grace) arrived(offset uint64, large bool, now int64, commit time.Durati
 // consumer that acknowledges only after the next message stalls its publisher rarely.
 func (g *grace) settled(now int64, commit time.Duration) {
 	took, period := time.Duration(now-g.since), gracePeriod(commit)
-	gain := promptCommits*commit - took
+	gain := min(promptCommits*commit, commit+maxPromptLoss) - took
 	if g.large {
 		gain = largeCommits*commit - took
 	}
@@ -74,7 +77,11 @@ func (lw *logWriter) due(s *segment) int64 {
 	if !ok || len(lw.q.consumers.list) == 0 || len(s.with) > 0 || len(s.notes) > 0 || s.keys != nil {
 		return 0
 	}
-	return lw.grace.arrived(s.desc.Base+uint64(s.n)-1, s.blk.tail != nil, clock.Steady(time.Now()), log.CommitTime())
+	now := clock.Steady(time.Now())
+	if lw.lingersUntil != 0 && now < lw.lingersUntil {
+		return 0 // it would wait behind that segment
+	}
+	return lw.grace.arrived(s.desc.Base+uint64(s.n)-1, s.blk.tail != nil, now, log.CommitTime())
 }
 
 // noteGone tells grace that the messages of r are gone.

@@ -57,3 +57,16 @@ func TestGraceRarelyStallsAPublisher(t *testing.T) {
 		t.Errorf("took %v, and %v without waits", took, plain)
 	}
 }
+
+func TestSlowDiskGrantsNoLongerWait(t *testing.T) {
+	t.Parallel()
+	const commit = 12 * time.Millisecond
+	for work, want := range map[time.Duration]bool{commit / 2: true, commit * 3 / 2: false} {
+		var g grace
+		g.arrived(0, false, 0, commit)
+		g.settled(int64(work), commit)
+		if waits := g.arrived(1, false, int64(work), commit) != 0; waits != want {
+			t.Errorf("acknowledgements after %v: writes wait %t, want %t", work, waits, want)
+		}
+	}
+}

@@ -18,6 +18,8 @@ type logWriter struct {
 	failures atomic.Int64
 
 	grace        grace
+	lazy         lazyPuts
+	lingersUntil int64          // Due of the last segment that lingered
 	refused      *refusedWrites // nil unless the log refuses writes that are repeated
 	deletes      []block.Desc
 	undeleted    []block.Desc // failed deletions; a retry timer runs while there are any
@@ -331,6 +333,17 @@ func (lw *logWriter) tick() {
 func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block, w waiter, p *Publication) *segment {
 	n := uint32(b.Count)
 	blk.covered += n
+	lingers := lw.mayLinger(blk, p) && lw.q.pager.mem.lingering.take(w.bytes)
+	lazy := lw.mayBeLazy(p)
+	if lazy {
+		lw.noteLazy(w.bytes)
+	} else if lingers {
+		publisher := w
+		defer publisher.done(nil) // p may be reused then
+		w = waiter{flow: &lw.q.pager.mem.lingering, bytes: w.bytes}
+	} else if blk.open != nil && blk.open.lingers {
+		blk.subqueue.closeSegment()
+	}
 	if s := blk.open; s != nil && s.first+s.n == first &&
 		s.extend(n, uint32(b.Persistent), b.Bodies, b.MinDeadline, blk.buf[s.pos:], w, p) {
 		return s
@@ -346,11 +359,15 @@ func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block
 	s.keepWith(p)
 	blk.segs = append(blk.segs, s)
 	blk.inflight++
-	if !p.SenderRetains && len(blk.subqueue.withheld) == 0 { // else no consumer can be first
+	if lazy {
+		s.lingers, s.op.Lazy = true, true
+	} else if lingers {
+		lw.linger(s)
+	} else if !p.SenderRetains && len(blk.subqueue.withheld) == 0 { // else no consumer can be first
 		s.op.Due = lw.due(s)
 	}
-	// A segment that kept growing would never be acknowledged as a whole.
-	if !blk.sealed && s.op.Due == 0 {
+	// A segment that kept growing would not be acknowledged as a whole within its grace.
+	if !blk.sealed && (s.op.Due == 0 || lingers) {
 		blk.open = s
 	} else {
 		s.state = segmentClosed

@@ -36,6 +36,7 @@ type Memory struct {
 	keysTold atomic.Int64 // when a wait for keys was last logged, in Unix milliseconds
 
 	surveying atomic.Int64 // bytes, see surveyBytes
+	lingering lingeringBytes
 }
 
 // floorPerQueue is the default of Memory.floor.

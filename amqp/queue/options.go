@@ -137,6 +137,8 @@ type Features struct {
 	StoresAnnotations func() bool
 	// CountsLetters, if set, reports whether dead letters keep their delivery count. It must not block.
 	CountsLetters func() bool
+	// Lingers reports whether writes that no client awaits may wait. Nil means no. It must not block.
+	Lingers func() bool
 }
 
 // Host says when the absence or failure of clients is not their own doing, so that the queue must

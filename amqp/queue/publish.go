@@ -252,7 +252,8 @@ func (bl *backlog) split(p *Publication, inOrder bool) []part {
 		if !ok || inOrder && k != len(parts)-1 {
 			k = len(parts)
 			at[to] = k
-			parts = append(parts, part{to, &Publication{Batch: p.Batch, Flow: p.Flow, SenderRetains: p.SenderRetains, numbers: p.numbers}})
+			parts = append(parts, part{to, &Publication{Batch: p.Batch, Flow: p.Flow, SenderRetains: p.SenderRetains,
+				Unawaited: p.Unawaited, numbers: p.numbers}})
 			if p.Batch != nil {
 				p.Batch.Add()
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 func (q *Queue) post(it *item) {
@@ -23,23 +24,41 @@ func (q *Queue) ensureRunner() {
 	}
 }
 
-// inlineBacklog is the largest number of ready messages with which a caller runs the queue inline.
-// It bounds the caller's work, since one round may deliver them all.
-const inlineBacklog = 256
+const (
+	// inlineBacklog is the largest number of ready messages with which any caller runs the queue inline.
+	// It bounds the caller's work, since one round may deliver them all.
+	inlineBacklog = 256
+	// inlinePrefetch is the largest sum of prefetch limits with which the backlog does not matter.
+	inlinePrefetch = 32
+)
 
 // postInline is post, but the caller runs one round itself if the queue is idle. Under light load
 // that is cheaper than waking a goroutine.
-func (q *Queue) postInline(it *item) {
+func (q *Queue) postInline(it *item) { q.postForRound(it).Run() }
+
+// Round is a round of a queue that the holder must run, as soon as it has released its locks. The queue
+// stands still until then. The zero value is no round.
+type Round struct{ q *Queue }
+
+// postForRound is post, but returns the next round if the queue is idle.
+func (q *Queue) postForRound(it *item) Round {
 	q.in.push(it)
 	if !q.running.CompareAndSwap(0, 1) {
-		return
+		return Round{}
 	}
-	if q.backlog.readyN > inlineBacklog {
+	return Round{q}
+}
+
+// Run runs the round, on another goroutine if it may be long.
+func (r Round) Run() {
+	switch q := r.q; {
+	case q == nil:
+	case q.backlog.readyN > inlineBacklog && !q.consumers.takeAtMost(inlinePrefetch):
 		q.start()
-		return
+	default:
+		q.round()
+		q.quit()
 	}
-	q.round()
-	q.quit()
 }
 
 // quit ends an inline runner. It starts a goroutine for items that arrived meanwhile.
@@ -61,6 +80,13 @@ func (q *Queue) call(fn func()) { q.ask(false, fn) }
 func (q *Queue) ask(waits bool, fn func()) {
 	done := make(chan struct{})
 	q.post(&item{fn: func() { fn(); close(done) }, waits: waits})
+	<-done
+}
+
+// askInline is ask by postInline, for the calls that clients make all the time.
+func (q *Queue) askInline(waits bool, fn func()) {
+	done := make(chan struct{})
+	q.postInline(&item{fn: func() { fn(); close(done) }, waits: waits})
 	<-done
 }
 
@@ -100,27 +126,9 @@ func (q *Queue) start() {
 	}()
 }
 
-// runnerStack is about how many bytes of stack a runner needs that delivers something.
-const runnerStack = 6 << 10
-
-// growStack grows the stack of a new goroutine to runnerStack in one step, by having a frame of
-// that size. Growing it step by step cost a tenth of the CPU time of a node with many queues.
-// needed is always false.
-//
-//go:noinline
-func growStack(needed bool) byte {
-	if needed {
-		return first([runnerStack]byte{})
-	}
-	return 0
-}
-
-//go:noinline
-func first(b [runnerStack]byte) byte { return b[0] }
-
 // prepareRunner sets up a new goroutine to run queues.
 func prepareRunner() {
-	growStack(false)
+	tasks.GrowStack()
 	pprof.SetGoroutineLabels(runnerLabels)
 }
 
@@ -187,6 +195,7 @@ func (q *Queue) afterBatch() {
 	q.pager.endRound()
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()
+	q.log.reviewLazy()
 	q.books.storeSoon()
 	q.pager.releaseHeld()
 	q.counters.publish(q)

@@ -34,6 +34,7 @@ type segment struct {
 	stored   bool
 	marked   bool  // an OpGone for it was submitted
 	awaited  bool  // deliveries wait for its write, see withheld
+	lingers  bool  // its write waits, see linger.go
 	refusals uint8 // of its write, up to patientWrites
 	log      *ackedBitmap
 }
@@ -107,7 +108,10 @@ func (s *segment) submit(kind block.OpKind, remove []block.Desc) {
 	s.buffer.Hold()
 	s.op = block.Op{
 		Kind: kind, Queue: s.q.opts.LogID, Desc: s.desc, Records: s.records, Tail: s.blk.tail, Remove: remove, Owner: s,
-		Due: s.op.Due,
+		Due: s.op.Due, Lazy: s.op.Lazy,
+	}
+	if s.lingers {
+		s.op.Records = nil // until Claim: the log may keep a withdrawn op for long
 	}
 	s.q.opts.Log.Submit(&s.op)
 }

@@ -161,7 +161,7 @@ func (s *stamps) write(r stampRecord, sync bool) error {
 		return err
 	}
 	if _, err = f.Write(append(text, '\n')); err == nil && sync {
-		err = f.Sync()
+		err = durable.SyncData(f) // Sync would also commit the file system's journal, and confirms wait behind that
 	}
 	return errors.Join(err, f.Close())
 }

@@ -79,6 +79,7 @@ const (
 	FeatureLegacyKeys    Feature = 18 // the policy keys queue-master-locator, shards-per-node and routing-key
 	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby
 	FeatureKeptCopies    Feature = 18 // PairNotes, and the requests by which a standby hands back
+	FeatureRedo          Feature = 18 // stored; the redo records of package store
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
 )
 

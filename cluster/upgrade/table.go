@@ -60,6 +60,8 @@ const (
 	ImportedKeys
 	StaticShovels
 	StandbyUndo
+	LingeringWrites
+	RedoRecords
 	HTTPShares
 	CompiledBounds
 	FullAccounts
@@ -196,6 +198,12 @@ var table = [...]Row{
 	StandbyUndo: {Name: "standby-undo", Release: meta.Release06,
 		NoObjects: "It concerns only queues that are deleted later.",
 		Summary:   "A standby keeps the messages of a deleted queue as the queue's undo says, instead of always for a day."},
+	LingeringWrites: {Name: "lingering-writes", Release: meta.Release06,
+		NoObjects: "It depends on the publisher, not on the queue.",
+		Summary:   "A message without a confirm or a transaction is written up to 0.2 s later, or 25 ms in a quorum queue with a backlog. So a crash can lose more such messages."},
+	RedoRecords: {Name: "redo-records", Release: meta.Release06, Format: meta.FeatureRedo,
+		NoObjects: "Only the form of the store's log changes.",
+		Summary:   "Transactions and dead letters of classic queues wait for one sync instead of two."},
 	HTTPShares: {Name: "http-shares", Release: meta.Release06,
 		NoObjects: "It concerns only requests in progress.",
 		Summary:   "A user of the HTTP API gets half of what the others leave of up to 200 requests at a time, and of the memory for large answers. Fewer logins of a guessing address may wait. A gRPC connection beyond its user's share may be closed to admit another."},

@@ -68,9 +68,18 @@ func (ch *channel) Fail(err error) {
 // start makes the channel busy with a method that may wait, or with closing it because of e. The
 // reader calls it.
 func (ch *channel) start(m wire.Method, e *wire.Error) {
+	work := ch.occupy(m, e)
+	go func() {
+		tasks.GrowStack()
+		ch.conn.Guard(work)
+	}()
+}
+
+// occupy is start, but returns the work of the channel's goroutine.
+func (ch *channel) occupy(m wire.Method, e *wire.Error) func() {
 	ch.busy.Store(true)
 	ch.done = make(chan struct{})
-	go ch.conn.Guard(func() { ch.run(m, e) })
+	return func() { ch.run(m, e) }
 }
 
 // wait returns when the channel is not busy. The reader calls it.
@@ -168,7 +177,7 @@ func (ch *channel) attempt(m wire.Method) {
 	if ch.conn.Interrupted() || ch.state != channelOpen {
 		return
 	}
-	ch.flush(false) // what was published before must be in its queues
+	ch.flushAhead() // what was published before must be in its queues
 	if !ch.pub.WaitForReturns() || ch.failure.Load() != nil || !ch.conn.Out.WaitForRoom(ch.conn.Ending()) {
 		ch.note(m)
 		return // run closes the channel; or the connection is ending
@@ -202,6 +211,13 @@ func (ch *channel) flush(inline bool) {
 	}
 }
 
+// flushAhead is the same for frontend.Channel.FlushAhead.
+func (ch *channel) flushAhead() {
+	if ch.state == channelOpen {
+		ch.shared.FlushAhead()
+	}
+}
+
 // Waiting implements frontend.Owner. A busy channel waits on its own goroutine, not on the reader.
 func (ch *channel) Waiting() {
 	if !ch.busy.Load() {
@@ -221,7 +237,7 @@ func (ch *channel) open() error {
 	ch.del.SetPrefetch(ch.conn.Rules().Prefetch, false, func() {})
 	ch.lastQueue, ch.content, ch.left = "", content{}, false
 	ch.state = channelOpen
-	ch.send(&wire.ChannelOpenOk{})
+	ch.answer(&wire.ChannelOpenOk{})
 	return nil
 }
 
@@ -275,3 +291,5 @@ func (ch *channel) end() {
 }
 
 func (ch *channel) send(m wire.Method) { ch.conn.send(ch.id, m) }
+
+func (ch *channel) answer(m wire.Method) { ch.conn.answer(ch.id, m) }

@@ -15,6 +15,7 @@ type conn struct {
 
 	channels map[uint16]*channel
 	last     *channel // of the previous frame; saves a map lookup
+	streak   streak   // of last
 	direct   directFrame
 	dirty    []*channel // channels that handled frames since the last Flush
 	counted  []byte     // scratch space of count; guarded by the outbox's lock
@@ -64,7 +65,7 @@ func (c *conn) chunk() (need int, err error) {
 			return frameNeed(rest), err
 		}
 		handled += n
-		if err := c.frame(f, rest[:n]); err != nil {
+		if err := c.frame(f, rest[:n], handled == len(data)); err != nil {
 			c.In.Consume(handled)
 			return 0, err
 		}
@@ -80,9 +81,9 @@ func frameNeed(b []byte) int {
 	return int(size) + wire.FrameOverhead
 }
 
-// frame handles one frame; whole is the frame with its header and end. An error ends the
-// connection.
-func (c *conn) frame(f wire.Frame, whole []byte) error {
+// frame handles one frame; whole is the frame with its header and end, and final says that no byte
+// follows it yet. An error ends the connection.
+func (c *conn) frame(f wire.Frame, whole []byte, final bool) error {
 	if f.Channel == 0 {
 		return c.control(f)
 	}
@@ -92,13 +93,18 @@ func (c *conn) frame(f wire.Frame, whole []byte) error {
 			ch = newChannel(c, f.Channel)
 			c.channels[f.Channel] = ch
 		}
-		c.last = ch
+		c.last, c.streak = ch, streak{}
 	}
 	if ch.busy.Load() && ch.keep(whole) {
 		return nil
 	}
 	c.touch(ch)
 	wait, err := ch.frame(f)
+	if wait != nil && err == nil && c.streak.extend() && final && len(c.dirty) == 1 {
+		c.RunErrand(ch.occupy(wait, nil))
+		c.Flush() // only forgets the busy channel
+		return nil
+	}
 	return c.handled(ch, wait, err)
 }
 
@@ -169,14 +175,23 @@ func (c *conn) spreads() bool {
 	return n >= manyQueues
 }
 
+// inlineChannels is the most channels in a read chunk for which the reader may run queues inline. Many
+// clients acknowledge on one channel and publish on another.
+const inlineChannels = 2
+
 // Flush implements frontend.Client.
 func (c *conn) Flush() {
 	for i, ch := range c.dirty {
 		ch.dirty = false
 		c.dirty[i] = nil
-		// A busy channel is flushed by its own goroutine.
-		if !ch.busy.Load() {
-			ch.flush(len(c.dirty) == 1)
+		switch {
+		case ch.busy.Load(): // its own goroutine flushes it
+		case len(c.dirty) > inlineChannels:
+			ch.flush(false)
+		case i < len(c.dirty)-1:
+			ch.flushAhead()
+		default:
+			ch.flush(true)
 		}
 	}
 	c.dirty = c.dirty[:0]

@@ -74,6 +74,10 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 		if err == nil {
 			err = ch.del.Apply()
 		}
+		if err == nil && key == wire.KeyChannelClose && ch.closesAtOnce() {
+			ch.conn.ask(ch, false)
+			return nil, ch.execute(m)
+		}
 		return m, err
 	}
 	m, err := parseMethod(payload)
@@ -90,6 +94,16 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 		return m, nil // the answer must wait, and the reader must not
 	}
 	return nil, named(ch.immediate(m), key)
+}
+
+// closesAtOnce reports whether the reader can close the channel without a wait. It has flushed the
+// channel then.
+func (ch *channel) closesAtOnce() bool {
+	if ch.busy.Load() || !ch.shared.StopsAtOnce() {
+		return false
+	}
+	ch.flush(true)
+	return ch.failure.Load() == nil && !ch.conn.Interrupted() && ch.conn.Out.HasRoom() && !ch.pub.ReturnsPending()
 }
 
 // immediate handles the methods outside the hot path that never wait.
@@ -159,7 +173,7 @@ func (ch *channel) execute(m wire.Method) error {
 	case *wire.ChannelClose:
 		ch.end()
 		ch.closed()
-		ch.send(&wire.ChannelCloseOk{})
+		ch.answer(&wire.ChannelCloseOk{})
 		return nil
 	}
 	return ch.immediate(m)

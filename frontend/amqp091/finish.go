@@ -28,7 +28,7 @@ func (c *conn) Goodbye(err error) {
 	var refused *refusal
 	switch {
 	case errors.Is(err, frontend.ErrClosedByClient):
-		c.send(0, &wire.ConnectionCloseOk{})
+		c.answer(0, &wire.ConnectionCloseOk{})
 		c.linger(timeout, false)
 	case errors.As(err, &refused):
 		if isWire {

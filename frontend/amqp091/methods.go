@@ -23,7 +23,7 @@ func (ch *channel) queueName(name string) (string, error) {
 // reply sends m unless the client asked for no answer.
 func (ch *channel) reply(noWait bool, m wire.Method) {
 	if !noWait {
-		ch.send(m)
+		ch.answer(m)
 	}
 }
 
@@ -108,7 +108,7 @@ func (ch *channel) queueUnbind(m *wire.QueueUnbind) error {
 	if err := ch.conn.Cluster.UnbindQueue(b); err != nil {
 		return err
 	}
-	ch.send(&wire.QueueUnbindOk{})
+	ch.answer(&wire.QueueUnbindOk{})
 	return nil
 }
 
@@ -204,7 +204,7 @@ func (ch *channel) txCommit() error {
 	case <-ch.conn.Ending():
 		return nil // the client has gone
 	}
-	ch.conn.answer(ch.id, &wire.TxCommitOk{})
+	ch.answer(&wire.TxCommitOk{})
 	return nil
 }
 

@@ -10,7 +10,8 @@ func (ch *channel) basicQos(m *wire.BasicQos) error {
 	if m.PrefetchSize != 0 {
 		return wire.Errorf(wire.NotImplemented, "prefetch_size!=0 (%d)", m.PrefetchSize)
 	}
-	ch.del.SetPrefetch(m.PrefetchCount, m.Global, func() { ch.send(&wire.BasicQosOk{}) })
+	ch.del.SetPrefetch(m.PrefetchCount, m.Global, func() { ch.conn.prepare(ch.id, &wire.BasicQosOk{}) })
+	ch.conn.Out.Flush(true)
 	return nil
 }
 
@@ -21,7 +22,7 @@ func (ch *channel) basicGet(m *wire.BasicGet) error {
 	}
 	ok, err := ch.del.Get(name, m.NoAck, ch.sendGot)
 	if err == nil && !ok {
-		ch.conn.answer(ch.id, &wire.BasicGetEmpty{})
+		ch.answer(&wire.BasicGetEmpty{})
 	}
 	return err
 }
@@ -30,6 +31,7 @@ func (ch *channel) basicConsume(m *wire.BasicConsume) error {
 	if err := ch.del.CheckRoom(); err != nil {
 		return err
 	}
+	defer ch.conn.Out.Flush(true) // for Started
 	s := frontend.Subscription{Tag: m.ConsumerTag, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: m.Arguments,
 		Silent: m.NoWait, Patient: !ch.conn.caps.consumerCancelNotify}
 	if m.Queue == frontend.ReplyQueue {

@@ -23,10 +23,15 @@ func (c *conn) send(channel uint16, m wire.Method) {
 // answer is send for a method that the client waits for. The caller must hold no lock, because it
 // writes to the socket itself if that does not block.
 func (c *conn) answer(channel uint16, m wire.Method) {
+	c.prepare(channel, m)
+	c.Out.Flush(true)
+}
+
+// prepare is the part of answer that allows locks. The caller must flush the outbox.
+func (c *conn) prepare(channel uint16, m wire.Method) {
 	c.Out.Lock()
 	c.Out.Append(func(b []byte) []byte { return wire.AppendMethod(b, channel, m) })
 	c.Out.UnlockForFlush()
-	c.Out.Flush(true)
 }
 
 var heartbeatFrame = wire.AppendHeartbeat(nil)
@@ -46,7 +51,9 @@ func (c *conn) Blocked(reason string) {
 }
 
 // Started implements frontend.Sender.
-func (ch *channel) Started(c *frontend.Consumer) { ch.send(&wire.BasicConsumeOk{ConsumerTag: c.Tag}) }
+func (ch *channel) Started(c *frontend.Consumer) {
+	ch.conn.prepare(ch.id, &wire.BasicConsumeOk{ConsumerTag: c.Tag})
+}
 
 // Send implements frontend.Sender.
 func (ch *channel) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {

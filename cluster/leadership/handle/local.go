@@ -94,7 +94,7 @@ func (q *Queue) resume(list []queue.Arrival) {
 		if a.Publication != nil {
 			q.publish(a.Publication)
 		} else {
-			q.settle(a.Settlement)
+			q.settle(a.Settlement, nil)
 		}
 	}
 }

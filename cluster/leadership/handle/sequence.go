@@ -118,7 +118,7 @@ func (q *Queue) publish(p *queue.Publication) {
 	var a *attempt
 	if h != nil {
 		a = own.attempt(p.Block, s.missing(len(s.open)-1))
-		a.pub.Inline = p.Inline && isRemote(h)
+		a.pub.Inline = p.Inline && !p.More && isRemote(h)
 	} else {
 		if q.leader == nil {
 			s.noteWait()
@@ -197,7 +197,7 @@ func (p *publication) attempt(b block.Block, missing uint64) *attempt {
 	o := &p.q.senderSequence
 	a.origin = queue.Origin{Publisher: true, Queue: p.q.opts.Node, Run: p.q.run, First: p.first, Open: o.open[o.off].first, Missing: missing}
 	p.buffer.Hold()
-	a.pub = queue.Publication{Block: b, Buffer: p.buffer, Batch: &a.batch, Origin: &a.origin}
+	a.pub = queue.Publication{Block: b, Buffer: p.buffer, Batch: &a.batch, Origin: &a.origin, Unawaited: p.client.Unawaited}
 	if p.client.Flow != nil {
 		a.pub.Flow = a
 	}

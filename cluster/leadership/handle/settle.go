@@ -177,13 +177,16 @@ func (q *Queue) Settle(v *queue.Settlement) {
 		}
 		q.leave()
 	}
+	var round queue.Round
 	q.order.Lock()
-	defer q.order.Unlock()
-	q.settle(v)
+	q.settle(v, &round)
+	q.order.Unlock()
+	round.Run() // it may publish dead letters through this handle
 }
 
-// settle is Settle for deliveries that the handle tracks. order is held.
-func (q *Queue) settle(v *queue.Settlement) {
+// settle is Settle for deliveries that the handle tracks. order is held. Without a round, nothing runs
+// inline.
+func (q *Queue) settle(v *queue.Settlement, round *queue.Round) {
 	q.mu.Lock()
 	if q.phase == phaseYielded {
 		q.late = append(q.late, queue.Arrival{Settlement: v})
@@ -245,7 +248,8 @@ func (q *Queue) settle(v *queue.Settlement) {
 	}
 	q.mu.Unlock()
 	if h != nil {
-		out.Inline = v.Inline && ask == nil && isRemote(h)
+		out.Inline = v.Inline && ask == nil && round != nil
+		out.More, out.Round = v.More, round
 		h.Settle(out)
 	}
 	if ask != nil {

@@ -46,6 +46,14 @@ func (s *clientLink) start(c *call, m *peerv1.Call) bool {
 	return true
 }
 
+// writeCall is writeNow for a caller. It leaves many calls at once to the writer, which batches them.
+func (s *clientLink) writeCall() bool {
+	s.mu.Lock()
+	few := len(s.calls) <= inlineOperations
+	s.mu.Unlock()
+	return few && s.writeNow()
+}
+
 // wait waits for the answer to a call that was started.
 func (s *clientLink) wait(c *call) (*peerv1.Reply, error) {
 	timer := time.NewTimer(s.connector.links.opts.CallTimeout)
@@ -98,9 +106,11 @@ func (h *remoteQueue) ask(m *peerv1.Call, onLateReply func(*clientLink, *peerv1.
 	if onLateReply != nil {
 		c.onLateReply = func(r *peerv1.Reply) { onLateReply(s, r) }
 	}
+	s.writes.hold()
 	s.mu.Lock()
 	ok := s.start(c, m)
 	s.mu.Unlock()
+	s.writes.release(s.writeCall)
 	if !ok {
 		return nil, nil, queue.ErrUnavailable
 	}

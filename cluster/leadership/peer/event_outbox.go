@@ -35,6 +35,7 @@ type eventOutbox struct {
 	closed    bool
 	pending   []outgoing
 	answers   peerv1.LinkResponse // the next response, without its events
+	unawaited []uint64            // more of answers.Done, for which no write is requested
 	unsent    int                 // bytes of deliveries that are pending or being sent
 	throttled []*subscription     // waiting for unsent to fall
 	withheld  int                 // bytes covered by the releases in answers
@@ -149,26 +150,39 @@ func (o *eventOutbox) released(id uint64, size int, behind bool) {
 	}
 	before := o.withheld
 	o.withheld += size
-	switch {
-	case o.withheld >= maxWithheld:
-		if before < maxWithheld {
-			o.requestWrite()
-		}
-	case !o.ticking && o.late == nil:
-		o.ticking = true
-		o.late = time.AfterFunc(releaseDelay, o.release)
-	case !o.ticking:
-		o.ticking = true
-		o.late.Reset(releaseDelay)
+	if o.withheld < maxWithheld {
+		o.writeLate()
+	} else if before < maxWithheld {
+		o.requestWrite()
 	}
 }
 
-// release sends the releases that have waited long enough.
+// doneSoon confirms publication id, for which no client waits. The answer travels like a release.
+func (o *eventOutbox) doneSoon(id uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.closed {
+		o.unawaited = append(o.unawaited, id)
+		o.writeLate()
+	}
+}
+
+// writeLate schedules release. mu is held.
+func (o *eventOutbox) writeLate() {
+	if o.late == nil {
+		o.late = time.AfterFunc(releaseDelay, o.release)
+	} else if !o.ticking {
+		o.late.Reset(releaseDelay)
+	}
+	o.ticking = true
+}
+
+// release sends the answers that have waited long enough.
 func (o *eventOutbox) release() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.ticking = false
-	if len(o.answers.Released) > 0 {
+	if len(o.answers.Released)+len(o.unawaited) > 0 {
 		o.requestWrite()
 	}
 }
@@ -327,6 +341,7 @@ func (w *eventWriter) take(m *peerv1.LinkResponse) bool {
 	a := &o.answers
 	m.Refusals, m.Done, m.Released, m.Settled = a.Refusals, a.Done, a.Released, a.Settled
 	m.Unkept, m.Unsettled, m.Read, m.Behind = a.Unkept, a.Unsettled, a.Read, a.Behind
+	m.Done, o.unawaited = append(m.Done, o.unawaited...), o.unawaited[:0]
 	a.Reset()
 	o.withheld = 0
 	return true

@@ -22,7 +22,7 @@ type inboundPublication struct {
 
 func newInboundPublication(s *serverLink, m *peerv1.Publish, b block.Block) *inboundPublication {
 	in := &inboundPublication{s: s, id: m.Id, size: b.Size()}
-	in.pub = queue.Publication{Block: b, SenderRetains: m.Letters}
+	in.pub = queue.Publication{Block: b, SenderRetains: m.Letters, Unawaited: m.Unawaited}
 	if m.Confirm {
 		in.batch.Last = uint64(max(b.Count, 1) - 1)
 		in.batch.Complete = in.complete
@@ -45,6 +45,10 @@ func (in *inboundPublication) complete(b *queue.Batch) {
 	var refused []uint32
 	for _, seq := range b.Refused() {
 		refused = append(refused, uint32(seq))
+	}
+	if in.pub.Unawaited && len(refused) == 0 && !b.Unstored() {
+		in.s.out.doneSoon(in.id)
+		return
 	}
 	if out := in.s.out; b.Inline() {
 		out.writes.hold()

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -21,9 +22,10 @@ type framer struct {
 	direct *socket.Socket // nil if conn does not support non-blocking writes
 	in     *bufio.Reader
 	born   time.Time
-	turns  socket.Turns // owned by the reader
-	out    []byte       // output buffer, reused between frames
-	rest   []byte       // the part of out that is still to be written
+	turns  socket.Turns  // owned by the reader
+	large  *block.Buffer // holds the last frame if in could not; owned by the reader
+	out    []byte        // output buffer, reused between frames
+	rest   []byte        // the part of out that is still to be written
 }
 
 const (
@@ -78,8 +80,11 @@ func (s *framer) finish() error {
 	return err
 }
 
-// receive reads the next frame into m and returns its size.
+// receive reads the next frame into m and returns its size. The data of a chunk is valid until the next
+// call.
 func (s *framer) receive(m proto.Message) (n int, err error) {
+	s.large.Done()
+	s.large = nil
 	head, err := s.in.Peek(lengthLen)
 	if err != nil {
 		return 0, err
@@ -90,11 +95,12 @@ func (s *framer) receive(m proto.Message) (n int, err error) {
 	}
 	_, _ = s.in.Discard(lengthLen) // cannot fail after Peek
 	if n > s.in.Size() {
-		b := make([]byte, n)
+		s.large = block.NewBuffer(n)
+		b := s.large.Bytes()[:n]
 		if _, err := io.ReadFull(s.in, b); err != nil {
 			return 0, err
 		}
-		return n, proto.Unmarshal(b, m)
+		return n, unmarshalLarge(b, m)
 	}
 	b, err := s.in.Peek(n)
 	if err != nil {

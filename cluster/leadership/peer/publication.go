@@ -150,6 +150,7 @@ func newDraft(h *remoteQueue, id uint64, p *queue.Publication) *draft {
 		sent: &sentPublications{h: h, confirm: p.Batch != nil, release: p.Flow != nil},
 		op: &peerv1.Operation{Publish: &peerv1.Publish{
 			Id: id, Queue: h.id, Count: uint32(b.Count), Records: b.Records, Tail: b.Tail, Letters: p.SenderRetains, Reign: h.epoch.Load(),
+			Unawaited: p.Unawaited,
 		}},
 		persistent: b.Persistent > 0,
 	}
@@ -170,6 +171,7 @@ func (d *draft) join(p *queue.Publication) {
 		m.Records, d.owned = joined, true
 	}
 	m.Records = append(block.Grow(m.Records, len(p.Block.Records)), p.Block.Records...)
+	m.Unawaited = m.Unawaited && p.Unawaited
 	m.Count += uint32(p.Block.Count)
 	d.sent.parts = append(d.sent.parts, sentPart{p, p.Block.Count, p.Block.Size()})
 	d.sent.release = d.sent.release || p.Flow != nil

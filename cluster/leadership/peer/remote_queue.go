@@ -61,7 +61,7 @@ func (h *remoteQueue) Publish(p *queue.Publication) {
 // claimed over the next one.
 func (h *remoteQueue) Settle(v *queue.Settlement) {
 	s := h.on
-	if s != nil && v.Inline {
+	if s != nil && v.Inline && !v.More {
 		s.writes.hold()
 		defer s.writes.release(s.writeSoon)
 	}
@@ -150,6 +150,7 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 		}
 	}
 	request.onLateReply = k.abandon
+	s.writes.hold()
 	s.mu.Lock()
 	s.id++
 	k.id = s.id
@@ -159,6 +160,7 @@ func (h *remoteQueue) Consume(c *queue.Consumer) error {
 		s.byID[k.id], s.consumers[c] = k, k
 	}
 	s.mu.Unlock()
+	s.writes.release(s.writeCall)
 	if !ok {
 		return queue.ErrUnavailable
 	}
@@ -201,8 +203,10 @@ func (h *remoteQueue) Cancel(c *queue.Consumer) {
 	if k != nil {
 		request.onReply = func(*peerv1.Reply) { k.detach() }
 	}
+	s.writes.hold()
 	ok := k != nil && s.start(request, &peerv1.Call{Method: peerv1.Method_METHOD_CANCEL, Consumer: k.id, Lost: c.Lost.Load()})
 	s.mu.Unlock()
+	s.writes.release(s.writeCall)
 	if !ok {
 		return
 	}

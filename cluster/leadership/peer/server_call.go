@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -43,6 +44,7 @@ func (s *serverLink) begin(m *peerv1.Call) {
 		wait, leave = s.enterConsume(m)
 	}
 	s.svc.work.Go(func() {
+		tasks.GrowStack()
 		defer s.calls.Add(-1)
 		defer leave()
 		wait()
@@ -74,6 +76,10 @@ func (s *serverLink) reply(m *peerv1.Call, r *peerv1.Reply) {
 		return
 	}
 	r.Id = m.Id
+	if s.calls.Load() <= inlineOperations { // otherwise the writer batches the replies
+		s.out.writes.hold()
+		defer s.out.writes.release(s.out.writeLast)
+	}
 	s.out.push(outgoing{event: &peerv1.Event{Reply: r}, key: m.Queue})
 }
 
