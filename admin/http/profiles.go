@@ -5,6 +5,7 @@ import (
 	nethttp "net/http"
 	"net/http/pprof"
 	"net/netip"
+	"runtime"
 	"strconv"
 
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -19,12 +20,21 @@ func (s *Server) profiles(mux *nethttp.ServeMux) {
 	for path, handler := range map[string]nethttp.HandlerFunc{
 		"GET /debug/pprof/":        pprof.Index,
 		"GET /debug/pprof/cmdline": pprof.Cmdline,
+		"GET /debug/pprof/mutex":   mutexProfile,
 		"GET /debug/pprof/profile": pprof.Profile,
 		"GET /debug/pprof/symbol":  pprof.Symbol,
 		"GET /debug/pprof/trace":   pprof.Trace,
 	} {
 		mux.HandleFunc(path, func(w nethttp.ResponseWriter, r *nethttp.Request) { s.profile(w, r, handler) })
 	}
+}
+
+// mutexProfile records the waits for locks while it runs, which costs too much otherwise.
+func mutexProfile(w nethttp.ResponseWriter, r *nethttp.Request) {
+	if runtime.SetMutexProfileFraction(1) == 0 { // otherwise an earlier request ends the recording
+		defer runtime.SetMutexProfileFraction(0)
+	}
+	pprof.Handler("mutex").ServeHTTP(w, r)
 }
 
 // profile runs handler for as long as the client is an administrator.

@@ -1,0 +1,76 @@
+package main
+
+import (
+	crand "crypto/rand"
+	"log"
+	"math/rand/v2"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// app is one application, with a connection and a durable queue.
+type app struct {
+	uri        string
+	conn       *amqp.Connection
+	ch         *amqp.Channel // without confirms
+	safe       *amqp.Channel // with confirms
+	queue      string
+	deliveries <-chan amqp.Delivery // see subscribe
+}
+
+// newApp declares the queue of application n through one node, and connects it to the same or another.
+func newApp(n int, uris []string) *app {
+	a := &app{uri: uris[n%len(uris)], queue: "habit-" + crand.Text()}
+	home := must(amqp.Dial(uris[n/len(uris)%len(uris)]))
+	a.declare(must(home.Channel()))
+	succeed(home.Close())
+	a.conn = must(amqp.Dial(a.uri))
+	a.ch, a.safe = must(a.conn.Channel()), must(a.conn.Channel())
+	succeed(a.safe.Confirm(false))
+	return a
+}
+
+// declare declares the queue. A rejected message returns to its end.
+func (a *app) declare(ch *amqp.Channel) {
+	must(ch.QueueDeclare(a.queue, true, false, false, false, amqp.Table{"x-queue-type": *queueType, "x-dead-letter-exchange": ""}))
+}
+
+// noise provides bodies that cannot be compressed.
+var noise = func() []byte {
+	b := make([]byte, 8<<20)
+	must(crand.Read(b))
+	return b
+}()
+
+// job returns a message whose size is least, doubled up to four times.
+func job(least int) amqp.Publishing {
+	size := least << rand.IntN(5)
+	return amqp.Publishing{DeliveryMode: amqp.Persistent, CorrelationId: crand.Text(), Body: noise[rand.IntN(len(noise)-size):][:size]}
+}
+
+const smallJob, largeJob = 200, 200 << 10
+
+// post publishes a small job and waits for nothing.
+func (a *app) post(ch *amqp.Channel) { succeed(ch.Publish("", a.queue, false, false, job(smallJob))) }
+
+// store publishes n jobs and waits for their confirms.
+func (a *app) store(n, least int) {
+	confirms := make([]*amqp.DeferredConfirmation, n)
+	for i := range confirms {
+		confirms[i] = must(a.safe.PublishWithDeferredConfirm("", a.queue, false, false, job(least)))
+	}
+	for _, c := range confirms {
+		if !c.Wait() {
+			log.Fatal("a message was not confirmed")
+		}
+	}
+}
+
+// subscribe starts a consumer whose tag is the name of the queue.
+func (a *app) subscribe(prefetch int) {
+	succeed(a.ch.Qos(prefetch, 0, false))
+	a.deliveries = must(a.ch.Consume(a.queue, a.queue, false, false, false, false, nil))
+}
+
+// finish acknowledges the next delivery.
+func (a *app) finish() { succeed((<-a.deliveries).Ack(false)) }
