@@ -167,11 +167,13 @@ func (p *pair) snapshot() (restore func()) {
 	p.require("process", p.cluster.StartAll(p.members()...))
 	p.settle()
 	return func() {
-		for _, n := range p.killPrimary() {
-			n.Config.DataDir = old[n]
-			n.SyncDisk() // what it has not synced was in other files
-		}
-		p.require("process", p.cluster.StartAll(p.members()...))
+		p.require("process", p.Record(incident(killAll), func() error {
+			for _, n := range p.killPrimary() {
+				n.Config.DataDir = old[n]
+				n.SyncDisk() // what it has not synced was in other files
+			}
+			return p.cluster.StartAll(p.members()...)
+		}))
 	}
 }
 
