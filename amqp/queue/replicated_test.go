@@ -773,27 +773,27 @@ func TestSequenceStates(t *testing.T) {
 	}
 }
 
-// TestClaimGetsOnlyFreeMessages claims all six messages of a queue after each subset of them was claimed.
+// TestClaimGetsOnlyFreeMessages claims the inner messages of a block after each subset of them was claimed.
 func TestClaimGetsOnlyFreeMessages(t *testing.T) {
 	const n = 6
 	for subset := range 1 << n {
-		r := &block.Recovered{Mark: n, Blocks: []block.Desc{{Count: n, Persistent: n, Size: 360, Bodies: 96}}}
+		r := &block.Recovered{Mark: n + 2, Blocks: []block.Desc{{Count: n + 2, Persistent: n + 2, Size: 480, Bodies: 128}}}
 		q := New(Options{ID: 1, Replicated: true, Log: instantLog{}, Recovered: r})
 		var earlier []Range
 		for offset := range uint64(n) {
 			if subset>>offset&1 == 1 {
-				earlier = appendRange(earlier, Range{offset, offset})
+				earlier = appendRange(earlier, Range{offset + 1, offset + 1})
 			}
 		}
 		if void, _, err := q.Claim(earlier); err != nil || len(void) > 0 {
 			t.Fatalf("the claim of %v is void for %v, error %v", earlier, void, err)
 		}
-		void, _, err := q.Claim([]Range{{0, n - 1}})
+		void, _, err := q.Claim([]Range{{1, n}})
 		if err != nil || !slices.Equal(void, earlier) {
 			t.Errorf("after the claim of %v, that of all is void for %v, error %v", earlier, void, err)
 		}
 		q.Begin()
-		if s := status(t, q); s.Unacked != n || s.Ready != 0 {
+		if s := status(t, q); s.Unacked != n || s.Ready != 2 {
 			t.Errorf("after the claims of %v and of all: %+v", earlier, s)
 		}
 		q.Drop()
