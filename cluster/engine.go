@@ -98,6 +98,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
 			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.Events.OnCondemned,
 			InOutage: b.cluster.InOutage, Charge: func(bytes int) { b.usage.chargeEngine(q.VHost, bytes) },
+			OwedGaps:  func() []uint32 { return owedGaps(b.applying.Load(), q.ID) },
 			JoinsData: func() bool { return b.Adopted(upgrade.JoinedData) },
 			HasRoom:   func() bool { return q.VHost == "" || hasFullRoom(b, q.VHost) }})
 		return e

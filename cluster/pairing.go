@@ -3,6 +3,8 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"slices"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
@@ -22,6 +24,29 @@ func standbyRoleIn(s *meta.State) queue.StandbyRole {
 		return queue.Inherited
 	}
 	return queue.Serving
+}
+
+// PromotionGap is how many offsets a stream skips in a forced promotion. The former primary has given an
+// unknown number of them to messages that this cluster lacks. A reader that resumes after those would
+// miss new messages with the same offsets.
+const PromotionGap = 4_000_000_000
+
+// Unskipped returns the IDs of the streams that a forced promotion could not give their gap yet.
+func Unskipped(p meta.Pairing) []uint64 {
+	var spec struct{ Unskipped []uint64 }
+	if p.Forced {
+		_ = json.Unmarshal(p.Spec, &spec) // package standby has encoded it
+	}
+	return spec.Unskipped
+}
+
+// owedGaps implements stream.Options.OwedGaps. There are two, because the other cluster may have one
+// from a promotion of its own.
+func owedGaps(s *meta.State, id uint64) []uint32 {
+	if s == nil || !slices.Contains(Unskipped(s.Pairing()), id) {
+		return nil
+	}
+	return []uint32{PromotionGap, PromotionGap}
 }
 
 // serves is meta.State.Serves, and changes before the engines and connections do. It does not block.

@@ -5,11 +5,14 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
-	"encoding/json"
+	"maps"
+	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -21,6 +24,32 @@ import (
 type keys struct {
 	Seed    []byte `json:",omitempty"` // of this cluster's private key
 	Partner []byte `json:",omitempty"` // the other's public key
+	// Detached has the public keys of former partners, by ID. Those must still learn of a promotion.
+	Detached map[string][]byte `json:",omitempty"`
+}
+
+// without returns k after the partner with an ID was detached.
+func (k *keys) without(partner string) keys {
+	detached := map[string][]byte{}
+	maps.Copy(detached, k.Detached)
+	detached[partner] = k.Partner
+	return keys{Seed: k.Seed, Detached: detached}
+}
+
+func signedBy(key, claim, signature []byte) bool {
+	return len(key) == ed25519.PublicKeySize && ed25519.Verify(key, claim, signature)
+}
+
+// claimLife is how long the refusal in a claim counts. It leaves room for clocks that differ.
+const claimLife = 5 * time.Minute
+
+// latest is the time of the newest claim so far.
+type latest struct{ nanos atomic.Int64 }
+
+// advance reports whether a claim of that time is recent, and no repetition.
+func (l *latest) advance(to time.Time) bool {
+	before := l.nanos.Load()
+	return time.Since(to).Abs() < claimLife && to.UnixNano() > before && l.nanos.CompareAndSwap(before, to.UnixNano())
 }
 
 // make creates the private key if there is none.
@@ -58,9 +87,13 @@ func (s *Service) shareKeys(ctx context.Context, g *greeting) error {
 
 // signRole returns this cluster's claim, or nil if it has no key.
 func (s *Service) signRole() (claim, signature []byte) {
-	p := s.pair()
-	claim, err := proto.Marshal(&adminv1.RoleClaim{Cluster: p.Self, Partner: p.Partner, Replaced: p.Replaced,
-		Role: adminv1.StandbyRole(p.Role), Generation: p.Generation, Refusal: s.refusals.of(outgoing, p)})
+	p := s.pairWithoutProgress()
+	c := &adminv1.RoleClaim{Cluster: p.Self, Partner: p.Partner, Replaced: p.Replaced,
+		Role: adminv1.StandbyRole(p.Role), Generation: p.Generation, SignTime: timestamppb.Now()}
+	if s.refusals.of(outgoing, p) != "" { // its text names the user, and whoever answers reads the claim
+		c.Refusal = "its calls fail for a password or a certificate; its status has the details"
+	}
+	claim, err := proto.Marshal(c)
 	if err != nil || p.Keys.Seed == nil {
 		return nil, nil
 	}
@@ -69,16 +102,18 @@ func (s *Service) signRole() (claim, signature []byte) {
 
 // believe draws the consequences of a claim, and returns it. It returns nil unless the partner has signed it.
 func (s *Service) believe(ctx context.Context, claim, signature []byte) *greeting {
-	key, c := s.pair().Keys.Partner, new(adminv1.RoleClaim)
-	if len(key) != ed25519.PublicKeySize || !ed25519.Verify(key, claim, signature) || proto.Unmarshal(claim, c) != nil {
+	p, c := s.pairWithoutProgress(), new(adminv1.RoleClaim)
+	if !signedBy(p.Keys.Partner, claim, signature) || proto.Unmarshal(claim, c) != nil {
 		return nil
 	}
 	g := &greeting{Cluster: c.GetCluster(), Partner: c.GetPartner(), Replaced: c.GetReplaced(),
 		Role: meta.PairRole(c.GetRole()), Generation: c.GetGeneration()}
-	if err := s.obey(ctx, g); err != nil {
-		s.log.Warn("the role of the other cluster cannot be stored", "error", textOf(err))
+	if p.knows(g) && g.Generation > p.Generation { // so that a repeated claim costs little
+		if err := s.obey(ctx, g); err != nil {
+			s.log.Warn("the role of the other cluster cannot be stored", "error", textOf(err))
+		}
 	}
-	if c.GetRefusal() != "" {
+	if c.GetRefusal() != "" && s.complaint.advance(c.GetSignTime().AsTime()) {
 		s.noteRefusal(ctx, incoming, c.GetRefusal())
 	}
 	return g
@@ -86,9 +121,7 @@ func (s *Service) believe(ctx context.Context, claim, signature []byte) *greetin
 
 // Fence answers the call of that name, which anybody can make.
 func (s *Service) Fence(ctx context.Context, r *adminv1.FenceRequest) (*adminv1.FenceResponse, error) {
-	// This cluster has no key of one that it has detached, but that one must still learn of a promotion.
-	c, self := new(adminv1.RoleClaim), s.pairedID()
-	if proto.Unmarshal(r.GetClaim(), c) != nil || self == "" || c.GetPartner() != self {
+	if !s.pairWithoutProgress().admits(r) {
 		return nil, status.Error(codes.PermissionDenied, "only the other cluster of a pair may ask")
 	}
 	s.believe(ctx, r.GetClaim(), r.GetSignature())
@@ -96,11 +129,18 @@ func (s *Service) Fence(ctx context.Context, r *adminv1.FenceRequest) (*adminv1.
 	return &adminv1.FenceResponse{Claim: claim, Signature: signature}, nil
 }
 
-// pairedID returns spec.Self, or "". It spares the call of a stranger the progress, which can be large.
-func (s *Service) pairedID() string {
-	var stored struct{ Self string }
-	_ = json.Unmarshal(s.broker.State().Pairing().Spec, &stored) // it is empty at first
-	return stored.Self
+// admits reports whether r is from the partner or a former one. The IDs of both clusters must do
+// if that one has never sent its key.
+func (p *pair) admits(r *adminv1.FenceRequest) bool {
+	c := new(adminv1.RoleClaim)
+	if proto.Unmarshal(r.GetClaim(), c) != nil || c.GetPartner() != p.Self {
+		return false
+	}
+	key, known := p.Keys.Detached[c.GetCluster()]
+	if p.Role != meta.Unpaired && c.GetCluster() == p.Partner {
+		key, known = p.Keys.Partner, true
+	}
+	return known && (key == nil || signedBy(key, r.GetClaim(), r.GetSignature()))
 }
 
 // fence exchanges claims with the other cluster. It returns that one's, or nil.

@@ -8,11 +8,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// gapLen is how many offsets a stream skips in a forced promotion. The former primary has given an
-// unknown number of them to messages that this cluster lacks. A reader that resumes after those would
-// miss new messages with the same offsets.
-const gapLen = 4_000_000_000
-
 // streamsToSkip returns the IDs of the streams whose offsets clients know.
 func streamsToSkip(s *meta.State) (ids []uint64) {
 	for q := range s.Queues() {
@@ -38,9 +33,17 @@ func (s *Service) skipOffsets(ctx context.Context, p *pair, ids []uint64) (left 
 	})
 }
 
-// skipLate adds the gap to the streams that had no leader during the promotion.
+// skipTwice is skipOffsets for streams whose first gap may only match that of the other cluster.
+func (s *Service) skipTwice(ctx context.Context, p *pair, ids []uint64) (left []uint64) {
+	left = s.skipOffsets(ctx, p, ids)
+	once := slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool { return slices.Contains(left, id) })
+	return append(left, s.skipOffsets(ctx, p, once)...)
+}
+
+// skipLate adds gaps to the streams that had no leader during the promotion. A stream that gets a
+// message sooner adds them itself.
 func (s *Service) skipLate(ctx context.Context, p *pair) error {
-	left := s.skipOffsets(ctx, p, p.Unskipped)
+	left := s.skipTwice(ctx, p, p.Unskipped)
 	if len(left) == len(p.Unskipped) {
 		return nil
 	}
@@ -55,5 +58,5 @@ func skip(_ context.Context, e *cluster.Engine, _ *parcel, _ *receipt) error {
 	if e.Stream == nil {
 		return errKind
 	}
-	return e.Stream.Skip(gapLen)
+	return e.Stream.Skip(cluster.PromotionGap)
 }

@@ -76,7 +76,7 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 		}
 		now.Founder, now.Forced, now.Report.Error = a.Founder, false, ""
 		now.spec = spec{Self: p.Self, Partner: other.cluster, Generation: a.From.Generation, Endpoint: at, Own: p.Own, Since: now.Since}
-		now.Followed, now.Keys = time.Now(), keys{p.Keys.Seed, a.From.Key}
+		now.Followed, now.Keys = time.Now(), keys{Seed: p.Keys.Seed, Partner: a.From.Key}
 		return meta.Standby
 	})
 }
@@ -167,7 +167,7 @@ func (s *Service) Detach(ctx context.Context) error {
 	} else if p.Role > meta.Yielding {
 		return refusef("only a primary can detach: run it there, or make this cluster one with standby promote --force")
 	}
-	p.spec = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation, Keys: keys{Seed: p.Keys.Seed}}
+	p.spec = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation, Keys: p.Keys.without(p.Partner), Unskipped: p.Unskipped}
 	p.progress = progress{Known: p.Known, Held: p.Held} // for a late rescue
 	return s.become(ctx, p, meta.Unpaired)
 }

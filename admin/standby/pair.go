@@ -34,7 +34,7 @@ type spec struct {
 	Failure       string    // of the last switchover
 	Followed      time.Time `json:",omitzero"` // when an operator last set Endpoint
 	Keys          keys      `json:",omitzero"`
-	Unskipped     []uint64  `json:",omitempty"` // the streams that still need the gap of a forced promotion
+	Unskipped     []uint64  `json:",omitempty"` // cluster.Unskipped reads it too
 }
 
 // progress is the part of a pair that rounds change. It is stored as JSON.
@@ -80,8 +80,16 @@ var errChanged = status.Error(codes.Aborted, "another command has changed the pa
 
 // pair returns a copy of the current one.
 func (s *Service) pair() *pair {
+	p := s.pairWithoutProgress()
+	_ = json.Unmarshal(p.Progress, &p.progress) // it is empty at first
+	return p
+}
+
+// pairWithoutProgress spares the calls of strangers a part that can take megabytes. Its result must
+// not be stored.
+func (s *Service) pairWithoutProgress() *pair {
 	p := &pair{Pairing: s.broker.State().Pairing()}
-	_, _ = json.Unmarshal(p.Spec, &p.spec), json.Unmarshal(p.Progress, &p.progress) // both are empty at first
+	_ = json.Unmarshal(p.Spec, &p.spec) // it is empty at first
 	p.Self = cmp.Or(p.Self, s.broker.ClusterID())
 	return p
 }

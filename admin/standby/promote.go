@@ -34,10 +34,8 @@ func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ erro
 			return false, err
 		}
 		var unskipped []uint64
-		if p.Role == meta.Superseded { // the first gap only matches that of its successor
-			streams := streamsToSkip(s.broker.State())
-			s.skipOffsets(ctx, p, streams)
-			unskipped = s.skipOffsets(ctx, p, streams)
+		if p.Role == meta.Superseded {
+			unskipped = s.skipTwice(ctx, p, streamsToSkip(s.broker.State()))
 		}
 		err = s.edit(ctx, p, func(p *pair) meta.PairRole {
 			if detached {

@@ -50,7 +50,7 @@ func (s *Service) noteRefusal(ctx context.Context, d direction, why string) {
 	if before == "" {
 		s.log.Error("the clusters of the pair cannot authenticate", "error", why)
 	}
-	r := &request{Op: opRefusal, Refusal: refusal{d, fmt.Sprintf("%.500s", why), p.Followed}} // a claim must be small
+	r := &request{Op: opRefusal, Refusal: refusal{d, fmt.Sprintf("%.500s", why), p.Followed}}
 	s.refusals.put(r.Refusal)
 	ctx, cancel := context.WithTimeout(ctx, greetTime/4)
 	defer cancel()

@@ -45,6 +45,7 @@ type Service struct {
 	heard     atomic.Pointer[dated[greeting]]
 	unreached atomic.Pointer[dated[error]] // the outcome of this node's last greeting
 	refusals  refusals
+	complaint latest // of the partner's claims with a refusal
 	answer    atomic.Pointer[answer]
 
 	unmarked atomic.Bool // the last mark has failed; see vouch
@@ -70,7 +71,7 @@ func (s *Service) Kind() link.Kind {
 	return link.Kind{Name: "standby", AnyRole: true,
 		Affected: func(*meta.State, meta.Change) bool { return false }, // a new pairing affects all kinds
 		Plan: func(state *meta.State) []link.Job {
-			if p := state.Pairing(); p.Role != meta.Unpaired {
+			if p := state.Pairing(); p.Role != meta.Unpaired || len(cluster.Unskipped(p)) > 0 {
 				return []link.Job{{Key: link.Key{Name: "pair"}, Revision: roleNames[p.Role] + string(p.Spec), Run: s.run}}
 			}
 			return nil
@@ -85,6 +86,8 @@ func (s *Service) run(ctx context.Context, _ *link.Reporter) error {
 		var err error
 		p := s.pair()
 		switch pause = roundPause; {
+		case p.Role == meta.Unpaired:
+			err = s.skipLate(ctx, p)
 		case p.Role == meta.Standby:
 			err = s.follow(ctx, other)
 		case p.Role == meta.Promoting && time.Since(p.Since) > leadersTime+passTime: // the command was interrupted

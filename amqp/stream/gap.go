@@ -61,6 +61,14 @@ func (s *Stream) Skip(n uint32) error {
 	})
 }
 
+// submitOwedGaps appends those of Options.OwedGaps. mu is held.
+func (s *Stream) submitOwedGaps() {
+	s.mayOwe = false
+	for _, n := range s.opts.OwedGaps() {
+		s.submitGap(uint64(n), cmp.Or(s.time, s.opts.Clock.Now()))
+	}
+}
+
 // submitGap appends a filler. mu is held.
 func (s *Stream) submitGap(n uint64, time int64) {
 	g := Gap{First: s.next, Next: s.next + n, Last: s.lastBlock(s.bounds)}

@@ -43,3 +43,19 @@ func TestGapHasNoMessages(t *testing.T) {
 		w.equal("the rest of the gap", []uint64{rest.First, Span(rest.Records)}, "[9 43]")
 	})
 }
+
+func TestOwedGapsPrecedeTheFirstMessage(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put(plain("a"))
+		w.Stream.opts.OwedGaps = func() []uint32 { return []uint32{4e9, 4e9} }
+		w.Configure(Settings{})
+		w.put(plain("b"))
+		w.put(plain("c"))
+		for _, stored := range []uint64{0, 7, 4e9, 5e9, 8e9} {
+			w.call(Request{Op: OpStoreOffset, Name: "reader", Offset: stored})
+			w.equal("lag", w.Describe().Offsets[0].Lag, 2)
+			from := w.call(Request{Op: OpResolve, Name: "reader"}).Offset
+			w.equal("resumed", w.consume(queue.Reading{From: at(from)}, plenty).got(), "8000000001:b 8000000002:c")
+		}
+	})
+}

@@ -48,6 +48,7 @@ func (s *Stream) Configure(set Settings) {
 		}
 	}
 	s.settings = set
+	s.mayOwe = s.opts.OwedGaps != nil
 	s.maxAge.Store(set.MaxAge)
 	s.unpark()
 	s.planRetention()

@@ -36,6 +36,9 @@ type Options struct {
 	HasRoom func() bool
 	// JoinsData, if set, reports whether readers get convert.JoinData. It must not block.
 	JoinsData func() bool
+	// OwedGaps, if set, returns the lengths of gaps that must precede the next message. The first
+	// publication after each Configure asks it. It must not block.
+	OwedGaps func() []uint32
 }
 
 // Stream is the engine of a stream that this node leads.
@@ -68,6 +71,7 @@ type Stream struct {
 	open    *write // the last block submitted, until it is committed
 	senders queue.Senders
 	gaps    Gaps // trimmed and uncommitted ones included; Stats share it
+	mayOwe  bool // see Options.OwedGaps
 
 	publishers, offsets names
 	charged             int                 // bytes; see Options.Charge

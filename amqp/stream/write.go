@@ -69,6 +69,9 @@ func (s *Stream) publish(p *queue.Publication) error {
 		s.parked = append(s.parked, p)
 		return nil
 	}
+	if s.mayOwe {
+		s.submitOwedGaps()
+	}
 	a := addition{records: p.Block.Records, tail: p.Block.Tail}
 	if p.Origin != nil {
 		repeated, state := s.senders.Take(p.Origin, p.Block.Count, s.opts.Log, s.opts.ID)

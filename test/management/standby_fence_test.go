@@ -1,6 +1,8 @@
 package management
 
 import (
+	"crypto/ed25519"
+	"encoding/json"
 	"net"
 	"os"
 	"slices"
@@ -114,7 +116,52 @@ func TestFenceNeedsTheSignature(t *testing.T) {
 		claim, err := proto.Marshal(&adminv1.RoleClaim{Cluster: b.Nodes[0].Broker().ClusterID(), Partner: a.Nodes[0].Broker().ClusterID(),
 			Role: primary, Generation: 9})
 		a.must(err)
-		a.ok(a.pair.Fence(a.ctx, &adminv1.FenceRequest{Claim: claim, Signature: make([]byte, 64)}))
+		a.refused("a forgery", codes.PermissionDenied, errorOf(a.pair.Fence(a.ctx, &adminv1.FenceRequest{Claim: claim, Signature: make([]byte, 64)})))
 		a.equal("role", a.status().GetRole(), primary)
+	})
+}
+
+// claimFor returns what the fence of s answers to its partner.
+func (s *site) claimFor(partner *site) *adminv1.FenceRequest {
+	var spec struct {
+		Self, Partner string
+		Keys          struct{ Seed []byte }
+	}
+	s.must(json.Unmarshal(partner.state().Pairing().Spec, &spec))
+	claim, err := proto.Marshal(&adminv1.RoleClaim{Cluster: spec.Self, Partner: spec.Partner})
+	s.must(err)
+	r, err := s.pair.Fence(s.ctx, &adminv1.FenceRequest{Claim: claim, Signature: ed25519.Sign(ed25519.NewKeyFromSeed(spec.Keys.Seed), claim)})
+	s.must(err)
+	return &adminv1.FenceRequest{Claim: r.GetClaim(), Signature: r.GetSignature()}
+}
+
+func TestFenceIgnoresRepeatedComplaint(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.putUser(operator, "changed", "administrator")
+		awaitRefusal(true, a, b)
+		recorded := b.claimFor(a)
+		a.equal("the claim names the user", strings.Contains(string(recorded.GetClaim()), operator+"@"), false)
+		a.ok(a.pair.Fence(a.ctx, recorded))
+		b.ok(b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{Password: "changed"}))
+		b.awaitCopy()
+		time.Sleep(10 * time.Second) // refusals do not count right after a follow
+		between(a, b, (*testnet.Proxy).Cut)
+		awaitRefusal(false, a)
+		a.ok(a.pair.Fence(a.ctx, recorded))
+		a.equal("the alarm", a.status().GetUnauthenticated(), false)
+	})
+}
+
+func TestFenceAnswersDetachedPrimary(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.Nodes[0].Kill()
+		b.promote()
+		b.ok(b.pair.DetachStandby(b.ctx, &adminv1.DetachStandbyRequest{}))
+		b.putUser(operator, "changed", "administrator")
+		a.must(a.StartAll())
+		a.awaitRole(superseded)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/cluster"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testnet"
@@ -259,5 +260,55 @@ func TestBackupOfStaleStandbyHasItsAge(t *testing.T) {
 		b.equal("date", info.Created, b.status().GetCompleteUntil().AsTime())
 		b.equal("it warns", strings.Contains(warnings, "behind its primary"), true)
 		c.expect("brief", "m")
+	})
+}
+
+func TestLeaderlessStreamReusesNoOffset(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1), startSite(t, 3)
+		streams := []string{"p", "q", "r"} // they spread over the nodes
+		for _, name := range streams {
+			withOne(amqp.Table{"x-initial-cluster-size": 1})(a, name, "stream")
+		}
+		b.follow(a)
+		a.Nodes[0].Kill()
+		down := b.Nodes[2]
+		if !slices.ContainsFunc(streams, func(name string) bool { return down.Broker().Engine(b.state().Queue("/", name).ID) != nil }) {
+			down = b.Nodes[1]
+		}
+		down.Kill()
+		time.Sleep(15 * time.Second)
+		b.promote()
+		b.ok(b.pair.DetachStandby(b.ctx, &adminv1.DetachStandbyRequest{}))
+		owes := func() bool { return len(cluster.Unskipped(b.state().Pairing())) > 0 }
+		b.equal("a stream lacks its gap", owes(), true)
+		b.must(down.Start())
+		b.await("the late gaps", func(*adminv1.Standby) bool { return !owes() })
+		for _, name := range streams {
+			b.put(name, "new")
+			b.equal("the new message follows a gap", strings.HasSuffix(strings.Join(b.read(name), " "), "000000001=new"), true)
+		}
+	})
+}
+
+func TestSecondPromotionReusesNoOffset(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		withOne(nil)(a, "s", "stream")
+		b.awaitCopy()
+		b.promote()
+		b.put("s", "first")
+		a.awaitRole(superseded)
+		b.Nodes[0].Kill()
+		a.promote()
+		a.put("s", "second")
+		a.must(a.Nodes[0].Stop())
+		a.must(a.StartAll())
+		c, _, _ := a.restored()
+		for _, s := range []*site{a, c} {
+			s.equal("stream", s.read("s"), "[0=m 8000000001=second]")
+		}
 	})
 }

@@ -1342,7 +1342,9 @@ type RoleClaim struct {
 	// Its generation.
 	Generation uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Why it cannot authenticate with its partner, or empty.
-	Refusal       string `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal string `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// When it has signed this claim, by its own clock.
+	SignTime      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=sign_time,json=signTime,proto3" json:"sign_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1417,6 +1419,13 @@ func (x *RoleClaim) GetRefusal() string {
 		return x.Refusal
 	}
 	return ""
+}
+
+func (x *RoleClaim) GetSignTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SignTime
+	}
+	return nil
 }
 
 // FenceRequest has the role of the caller.
@@ -1613,7 +1622,7 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\vAnswerPlace\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\tR\x06answer\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\xc8\x01\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x81\x02\n" +
 	"\tRoleClaim\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\apartner\x18\x02 \x01(\tR\apartner\x12\x1a\n" +
@@ -1622,7 +1631,8 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12\x18\n" +
-	"\arefusal\x18\x06 \x01(\tR\arefusal\"B\n" +
+	"\arefusal\x18\x06 \x01(\tR\arefusal\x127\n" +
+	"\tsign_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bsignTime\"B\n" +
 	"\fFenceRequest\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\fR\x05claim\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\"C\n" +
@@ -1707,29 +1717,30 @@ var file_proto_admin_v1_standby_proto_depIdxs = []int32{
 	20, // 12: brokerd.admin.v1.ReplicateRequest.resume:type_name -> brokerd.admin.v1.AnswerPlace
 	20, // 13: brokerd.admin.v1.ReplicateResponse.next:type_name -> brokerd.admin.v1.AnswerPlace
 	0,  // 14: brokerd.admin.v1.RoleClaim.role:type_name -> brokerd.admin.v1.StandbyRole
-	4,  // 15: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
-	6,  // 16: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
-	8,  // 17: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
-	10, // 18: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
-	12, // 19: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
-	14, // 20: brokerd.admin.v1.StandbyService.HandBack:input_type -> brokerd.admin.v1.HandBackRequest
-	16, // 21: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
-	18, // 22: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
-	22, // 23: brokerd.admin.v1.StandbyService.Fence:input_type -> brokerd.admin.v1.FenceRequest
-	5,  // 24: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
-	7,  // 25: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
-	9,  // 26: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
-	11, // 27: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
-	13, // 28: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
-	15, // 29: brokerd.admin.v1.StandbyService.HandBack:output_type -> brokerd.admin.v1.HandBackResponse
-	17, // 30: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
-	19, // 31: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
-	23, // 32: brokerd.admin.v1.StandbyService.Fence:output_type -> brokerd.admin.v1.FenceResponse
-	24, // [24:33] is the sub-list for method output_type
-	15, // [15:24] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	24, // 15: brokerd.admin.v1.RoleClaim.sign_time:type_name -> google.protobuf.Timestamp
+	4,  // 16: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
+	6,  // 17: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
+	8,  // 18: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
+	10, // 19: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
+	12, // 20: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
+	14, // 21: brokerd.admin.v1.StandbyService.HandBack:input_type -> brokerd.admin.v1.HandBackRequest
+	16, // 22: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
+	18, // 23: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
+	22, // 24: brokerd.admin.v1.StandbyService.Fence:input_type -> brokerd.admin.v1.FenceRequest
+	5,  // 25: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
+	7,  // 26: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
+	9,  // 27: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
+	11, // 28: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
+	13, // 29: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
+	15, // 30: brokerd.admin.v1.StandbyService.HandBack:output_type -> brokerd.admin.v1.HandBackResponse
+	17, // 31: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
+	19, // 32: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
+	23, // 33: brokerd.admin.v1.StandbyService.Fence:output_type -> brokerd.admin.v1.FenceResponse
+	25, // [25:34] is the sub-list for method output_type
+	16, // [16:25] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_standby_proto_init() }
