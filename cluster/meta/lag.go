@@ -41,8 +41,8 @@ func (l machineLog) StoreLogs(entries []*raft.Log) error {
 
 // leavesNoTrace reports whether commands and their changes may take effect on a node that has not
 // synced them. The node's other files must never depend on an entry that its log lacks: if it were
-// recovered as the only survivor, it would delete the messages of a queue that it does not know. So
-// only changes of the topology qualify, except those of the queues that this node alone stores.
+// recovered as the only survivor, it would find the files of a queue that it does not know. So only
+// changes of the topology qualify, except those of the queues that this node may store.
 func leavesNoTrace(node string, commands []actedCommand, changes []Change) bool {
 	for _, c := range commands {
 		switch c.Command.(type) {
@@ -54,7 +54,7 @@ func leavesNoTrace(node string, commands []actedCommand, changes []Change) bool 
 	for _, c := range changes {
 		switch e := c.Entity().(type) {
 		case *Queue:
-			if e.Group == 0 && e.Leader == node && e.Lasts(ThroughRestart) {
+			if e.Group != 0 || (e.Leader == node && e.Lasts(ThroughRestart)) {
 				return false
 			}
 		case *Node, *ReplicaGroup:

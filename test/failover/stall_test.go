@@ -6,6 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -89,6 +90,45 @@ func TestChangesThatWaitForAStallingDisk(t *testing.T) {
 		waits("only one follower's disk", false, func(n *testcluster.Node) bool { return n != w.well })
 		waits("no record on the node that stores the queue", true, func(n *testcluster.Node) bool { return n == w.sick })
 	})
+}
+
+// A node that crashes before it has synced the declaration of a replicated queue starts again.
+func TestCrashBeforeADeclarationIsSynced(t *testing.T) {
+	testwait.Long(t)
+	for _, how := range []string{"restart", "blackout", "only survivor"} {
+		t.Run(how, func(t *testing.T) {
+			testcluster.Run(t, func(t *testing.T) {
+				w := newWard(t)
+				crashing := w.well // it follows
+				must(w.onSick.QueueDeclare("s", true, false, false, false, amqp.Table{"x-queue-type": "stream"}))
+				time.Sleep(time.Second)
+				crashing.HangDisk()
+				kinds := []string{"quorum", "stream"}
+				for _, kind := range kinds {
+					must(w.onSick.QueueDeclare(kind, true, false, false, false, amqp.Table{"x-queue-type": kind}))
+				}
+				time.Sleep(2 * time.Second) // a node notes its newest queue every second
+				crashing.Kill()
+				crashing.MendDisk()
+				if how != "restart" {
+					for _, n := range w.Nodes {
+						n.PowerCut()
+					}
+				}
+				if how == "only survivor" {
+					must(node.Recover(crashing.Offline()))
+					testmust.Succeed(t, crashing.Start())
+					return
+				}
+				testmust.Succeed(t, w.StartAll())
+				for _, kind := range kinds {
+					if crashing.Broker().State().Queue("/", kind) == nil {
+						t.Errorf("the queue %q is lost", kind)
+					}
+				}
+			})
+		})
+	}
 }
 
 // What does wait for the leader's disk holds up no other client of another node.
