@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -43,6 +44,9 @@ type fsm struct {
 	node      string       // this member's id
 	entries   *raftlag.Log // tells which entries are synced; all are unless the member runs
 
+	// awaitSync waits for the sync of an entry. It fails only at a shutdown.
+	awaitSync func(index uint64) error
+
 	// broken is set once an entry or snapshot cannot be understood. From then on nothing is applied
 	// and no snapshot is taken, so that the log keeps what an upgraded version needs.
 	broken     atomic.Pointer[error]
@@ -68,6 +72,7 @@ func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *
 		log: log, version: CommandVersion, onApply: onApply, compact: make(chan struct{}, 1), filled: make(chan struct{}, 1),
 		stopped: make(chan struct{}), limits: usualCompaction, entries: raftlag.New(raftlag.Options{}),
 	}
+	f.awaitSync = f.entries.Await
 	f.state.Store(newState())
 	return f
 }
@@ -124,7 +129,10 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		before := len(t.changes)
 		responses[i] = applyAll(t, l, commands)
 		if raises || !leavesNoTrace(f.node, commands, t.changes[before:]) {
-			f.awaitSync(l.Index)
+			if err := f.awaitSync(l.Index); err != nil {
+				f.stop(err)
+				return slices.Repeat([]any{err}, len(logs)) // t has the entry's changes, so none of it counts
+			}
 		}
 		t.hashChanges(t.changes[before:])
 		f.ledger.noteHash(f.entries, l.Index, l.Index, t.fullHash())

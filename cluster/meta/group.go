@@ -115,7 +115,7 @@ func Open(o Options) (*Group, error) {
 	}
 	g.fsm.version, g.fsm.onApplied, g.fsm.ledger = o.Version, o.OnApplied, ledger
 	g.fsm.node, g.fsm.entries = o.NodeID, log
-	snapshots.awaitSync = g.fsm.awaitSync
+	g.fsm.awaitSync, snapshots.awaitSync = g.insistOnSync, g.awaitSync
 	db.tail.allowed = g.fsm.barsOlder.Load
 	g.fork = g.newGuard()
 	g.ctx, g.cancel = context.WithCancel(context.Background())

@@ -1,10 +1,14 @@
 package meta
 
 import (
+	"errors"
+	"fmt"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/raftlag"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // A change is answered when all nodes have applied it. So that a slow disk does not delay that, the
@@ -64,6 +68,30 @@ func leavesNoTrace(node string, commands []actedCommand, changes []Change) bool 
 	return true
 }
 
-// awaitSync waits until this node's log has the entries up to index. If they cannot be written, the
-// node goes on: they are committed, and may be what gives the disk room again.
-func (f *fsm) awaitSync(index uint64) { _ = f.entries.Await(index) }
+// awaitSync waits until this node's log has the entries up to index, and fails if they cannot be
+// written. A damaged log is excused: its repair needs a snapshot, which then stores what is applied.
+func (g *Group) awaitSync(index uint64) error {
+	err := g.log.Await(index)
+	if errors.Is(err, ErrDamaged) || g.db.damage.Load() != nil {
+		return nil
+	}
+	return err
+}
+
+// insistOnSync repeats awaitSync until it succeeds or the member stops. A leader could answer no
+// proposal meanwhile, so it resigns.
+func (g *Group) insistOnSync(index uint64) error {
+	for {
+		err := g.awaitSync(index)
+		if err == nil {
+			return nil
+		}
+		if t := g.term.Load(); t != nil {
+			g.resign(t)
+		}
+		if !tasks.SleepUnless(g.stop, retryPause) {
+			// The entry is committed. A wrapped ENOSPC would make its proposer send it again.
+			return fmt.Errorf("%w: log entry %d is not written: %s", ErrShutdown, index, err.Error())
+		}
+	}
+}

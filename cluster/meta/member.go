@@ -321,7 +321,7 @@ func (g *Group) handOver(ctx context.Context, to string) error {
 	return fmt.Errorf("%w: %w", ErrNoSuccessor, errs)
 }
 
-// resign makes another voter start an election after a full disk has made this node step down. The
+// resign makes another voter start an election because this node cannot write its log. The
 // others would otherwise wait for their election timeout.
 func (g *Group) resign(t *leaderTerm) {
 	if t.resigned.Swap(true) {

@@ -105,7 +105,7 @@ type snapshotStore struct {
 	dir string
 	log *logStore
 	// awaitSync keeps a snapshot from overtaking the log. It is nil unless the member runs.
-	awaitSync func(index uint64)
+	awaitSync func(index uint64) error
 	mu        sync.Mutex // held while a snapshot is completed or verified
 }
 
@@ -113,7 +113,9 @@ type snapshotStore struct {
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration,
 	membersIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	if s.awaitSync != nil {
-		s.awaitSync(index)
+		if err := s.awaitSync(index); err != nil {
+			return nil, err
+		}
 	}
 	sink, err := s.SnapshotStore.Create(version, index, term, members, membersIndex, t)
 	if err != nil {
