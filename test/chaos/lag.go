@@ -25,6 +25,7 @@ func (n *nemesis) aimAtLeader(ctx context.Context, f *Fault) error {
 	f.Queue = name
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
+	var target uint64 // what the group had applied at the first look
 	return retry(ctx, func() error {
 		if n.confirmedSince(began, name) == 0 {
 			return fmt.Errorf("queue %s confirms nothing", name)
@@ -34,9 +35,14 @@ func (n *nemesis) aimAtLeader(ctx context.Context, f *Fault) error {
 			if err != nil {
 				return err
 			}
+			if target == 0 {
+				for _, m := range list.GetMembers() {
+					target = max(target, m.GetAppliedIndex())
+				}
+			}
 			leader := -1
 			for _, m := range list.GetMembers() {
-				if m.GetAppliedIndex() == 0 || m.GetFault() != "" { // nothing would commit without the leader's disk
+				if m.GetAppliedIndex() < max(target, 1) || m.GetFault() != "" { // nothing would commit without the leader's disk
 					return fmt.Errorf("%s is not ready for queue %s", m.GetNode(), name)
 				}
 				if m.GetRole() == adminv1.MemberRole_MEMBER_ROLE_LEADER {
@@ -79,13 +85,16 @@ func (n *nemesis) confirmedSince(began int64, queue string) (count int) {
 }
 
 // startQuorumPublishers starts clients that go on while a disk lags. The usual ones soon wait for a
-// classic queue on that disk.
+// queue that needs that disk. Each client has one queue, because its library reports confirms in order.
+// Each queue has clients on two nodes, because a node whose metadata lags holds back its own.
 func (w *workers) startQuorumPublishers() {
-	all := places(true)
-	for _, n := range w.nodes {
-		p := &publisher{w: w, s: w.session("quorum-publisher", n), rng: w.rng(uint64(8000 + n.index)), next: func(rng *rand.Rand) Op {
-			return Op{Name: keptQueue(all[rng.IntN(len(all))])}
-		}}
-		w.done.Go(p.run)
+	for _, at := range places(true) {
+		queue := keptQueue(at)
+		for i := range min(2, len(w.nodes)) {
+			n := w.nodes[(at.node()+1+i)%len(w.nodes)]
+			p := &publisher{w: w, s: w.session("publisher-"+queue, n), rng: w.rng(uint64(8000 + 2*at.node() + i)),
+				next: func(*rand.Rand) Op { return Op{Name: queue} }}
+			w.done.Go(p.run)
+		}
 	}
 }

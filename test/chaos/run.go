@@ -299,7 +299,7 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	if r.opts.usesQueues() {
 		w.start()
 	}
-	if r.opts.hasLags() && !r.opts.QuorumOnly {
+	if r.opts.hasLags() {
 		w.startQuorumPublishers()
 	}
 	if r.opts.Broadcasts {
