@@ -128,7 +128,14 @@ func TestFollowerOutlastsUnreadableLogs(t *testing.T) {
 		follower.FailReads(nil)
 		ch := newChannel(t, orPanic(c.DialAMQP(leader.URL())))
 		ch.send("", "quorum", nil, "later")
+		// An entry that commits before the follower has synced it would be applied from memory.
+		for _, n := range c.Nodes[:2] {
+			n.SlowDisk(10 * time.Millisecond)
+		}
 		ch.declare("later", nil)
+		for _, n := range c.Nodes[:2] {
+			n.MendDisk()
+		}
 		time.Sleep(5 * time.Second)
 		follower.MendDisk()
 		time.Sleep(15 * time.Second)
