@@ -160,7 +160,7 @@ var checks = []struct {
 	{"maintenance", false, (*diagnosis).maintenance, "a node that is drained or refuses new clients"},
 	{"restore", true, (*diagnosis).restores, "an unfinished restore, whose queues are frozen"},
 	{"migration", false, (*diagnosis).migration, "an unfinished migration from RabbitMQ, and its problems"},
-	{"standby", true, (*diagnosis).standby, "a standby that fails or is 30 s behind, and what is left to do after a promotion"},
+	{"standby", true, (*diagnosis).standby, "a standby that fails or is 30 s behind, what it keeps of the primary's losses, and what is left to do after a promotion"},
 	{"upgrade", true, (*diagnosis).unfinishedUpgrade, "a cluster that keeps the behaviour of an earlier release"},
 	{"nodes", true, (*diagnosis).reachable, "a node that is down, and metadata without a leader"},
 	{"links", false, (*diagnosis).links, "two nodes that reach each other only through a third, or whose link carries heartbeats but no data"},
