@@ -93,6 +93,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		b.stats.created.Add(1)
 	}
 	o.Clock = b.cluster.Clock()
+	o.Refilling = b.opts.Rejoining
 	o.Events.OnCondemned = func() { b.deleter.condemned(e) }
 	if q.IsStream() {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,

@@ -45,6 +45,8 @@ func (q *Queue) prepareDelete(c conditions, owed *pendingDeadLetters, patient bo
 		switch {
 		case !q.may(operate):
 			err = q.life.refusal()
+		case c.empty && q.opts.Refilling && q.set.Frozen: // it only seems to be empty
+			err = ErrUnavailable
 		case c.unused && (q.consumers.inUse() || (q.opts.Host.Needed != nil && q.opts.Host.Needed())),
 			c.expired && (!q.idle.expired || q.deadLetters.pending()):
 			err = ErrInUse

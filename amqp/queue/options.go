@@ -56,6 +56,8 @@ type Options struct {
 	Service Service
 	// Settings are the initial settings. The zero value means NoSettings.
 	Settings Settings
+	// Refilling says that a queue with Settings.Frozen has yet to get back messages that clients know of.
+	Refilling bool
 	// Discards, if set, is updated for each batch of discarded messages.
 	Discards *DiscardCounts
 	// Bin is needed for Settings.Undo, Settings.Replay and Shelve, and for a log that they have written.

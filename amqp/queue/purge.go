@@ -39,6 +39,10 @@ func (q *Queue) purgeAs(mode purgeMode, stored func(error)) (n int, err error) {
 			err = q.life.refusal()
 			return
 		}
+		if q.opts.Refilling && q.set.Frozen { // the messages would come back afterwards
+			err = ErrUnavailable
+			return
+		}
 		q.afterBatch()
 		n = q.backlog.purge(mode) + q.deadLetters.purge(mode)
 		// After a failed write, this may repeat a purge that is still not stored.
