@@ -40,7 +40,7 @@ type testNode struct {
 
 // testDisk delays the writes of the metadata log while it is locked.
 type testDisk struct {
-	machine.Simulator // the metadata opens no socket
+	machine.Simulator
 	tasks.Mutex
 	waiting atomic.Bool
 }
@@ -62,10 +62,11 @@ func startNode(t *testing.T, name string, join ...string) *testNode {
 // startWithTimeout is startNode with a NodeTimeout.
 func startWithTimeout(t *testing.T, timeout time.Duration, name string, join ...string) *testNode {
 	t.Helper()
-	n := new(testNode)
+	n, host := new(testNode), testbubble.NewMachine()
+	n.disk.Simulator = host.Simulator
 	log := slog.New(slog.DiscardHandler)
 	listener, err := network.Listen(network.Options{Node: name, Name: name, Listen: "127.0.0.1:0", Secret: []byte("the secret of tests"), Logger: log,
-		Machine: testbubble.NewMachine(),
+		Machine: host,
 		ClusterID: func() string {
 			if n.Cluster == nil {
 				return ""
