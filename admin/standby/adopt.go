@@ -92,17 +92,34 @@ func (s *Service) restore(ctx context.Context, r *request, a *reply) error {
 			a.Differences = append(a.Differences, describe(e))
 		default:
 			missing, stores[e] = append(missing, e), copiesOf(theirs, lost)
-			a.Restored = append(a.Restored, describe(e))
 		}
 	}
 	a.Differences = append(l.detours(), a.Differences...)
-	a.Restored, a.Differences = firstFew(a.Restored), firstFew(a.Differences)
-	return inStages(missing, func(e meta.Entity) error {
+	a.Differences = andMore(firstFew(a.Differences), len(a.Differences)-maxDifferences)
+	err = inStages(missing, func(e meta.Entity) error {
 		if s.broker.State().Namesake(e) != nil {
 			return nil
 		}
 		return unlessMissing(s.create(ctx, e, stores[e], s.proposer(ctx))) // a binding may have lost an end
 	})
+	if err != nil { // an error would travel without the list
+		a.Unfinished = textOf(err)
+	}
+	for _, e := range missing {
+		if s.broker.State().Namesake(e) != nil {
+			a.Restored = append(a.Restored, describe(e))
+			s.log.Info("a hand-back has restored a definition", "definition", describe(e))
+		}
+	}
+	return nil
+}
+
+// andMore ends a list with the number of the entries that it leaves out, if any.
+func andMore(list []string, n int) []string {
+	if n <= 0 {
+		return list
+	}
+	return append(slices.Clip(list), fmt.Sprintf("and %d more", n))
 }
 
 func firstFew(list []string) []string { return list[:min(len(list), maxDifferences)] }

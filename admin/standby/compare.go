@@ -78,7 +78,7 @@ func (f *follower) divergences(r *round) (list []kept) {
 			r.lagging[q.ID] = "its copy has other messages: upgrade both clusters for standby hand-back, " +
 				"keep them with standby promote --force, or run standby follow --discard"
 			continue
-		default:
+		default: // after an ordinary crash, a comparison would take consumed messages for lost
 			f.s.log.Warn("a queue is copied again, because one of the clusters has lost writes", "vhost", q.VHost, "queue", q.Name)
 			k = kept{Copy: c.ID, Source: q.ID, Cause: lostMessages, Stage: released, Apart: true}
 			f.pair.forgetInstant()

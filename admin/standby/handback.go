@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -23,11 +24,21 @@ const handBackTime = 2 * time.Minute
 // handBack is an operator's request and its outcome. The follower carries it out, because it owns the
 // kept copies, and the next follower continues it.
 type handBack struct {
-	Deadline              time.Time // zero once it has ended
-	Discard               bool
-	Failure               string
-	Messages              uint64
-	Restored, Differences []string
+	Deadline    time.Time // zero once it has ended
+	Discard     bool
+	Failure     string
+	Messages    uint64
+	Differences []string
+	// Restored has the first definitions that have returned since a call last succeeded, and Unlisted
+	// counts the others. A repetition would not find them missing.
+	Restored []string
+	Unlisted int
+}
+
+func (h *handBack) addRestored(list []string) {
+	all := slices.Concat(h.Restored, list)
+	h.Restored = firstFew(all)
+	h.Unlisted += len(all) - len(h.Restored)
 }
 
 func (h *handBack) wanted() bool { return time.Now().Before(h.Deadline) }
@@ -43,7 +54,8 @@ func (s *Service) HandBack(ctx context.Context, discard bool) (*adminv1.HandBack
 		return nil, err
 	}
 	err = s.edit(ctx, p, func(p *pair) meta.PairRole {
-		p.HandBack = handBack{Deadline: time.Now().Add(handBackTime), Discard: discard}
+		p.HandBack = handBack{Deadline: time.Now().Add(handBackTime), Discard: discard,
+			Restored: p.HandBack.Restored, Unlisted: p.HandBack.Unlisted}
 		return p.Role
 	})
 	if err != nil {
@@ -55,14 +67,24 @@ func (s *Service) HandBack(ctx context.Context, discard bool) (*adminv1.HandBack
 		}
 	}
 	h := p.HandBack
+	restored := andMore(h.Restored, h.Unlisted)
 	switch {
 	case p.Role != meta.Standby:
 		return nil, errChanged
 	case h.Failure != "" || !h.Deadline.IsZero():
+		why := cmp.Or(h.Failure, p.Report.Error, "the time is over")
+		if len(restored) > 0 {
+			why += "; restored so far: " + strings.Join(restored, ", ")
+		}
 		return nil, status.Errorf(codes.Aborted, "%d messages are handed back, and the command must be repeated for the rest: %s",
-			h.Messages, cmp.Or(h.Failure, p.Report.Error, "the time is over"))
+			h.Messages, why)
+	case len(restored) > 0:
+		_ = s.edit(ctx, p, func(p *pair) meta.PairRole { // after a failure, the next call lists them again
+			p.HandBack.Restored, p.HandBack.Unlisted = nil, 0
+			return p.Role
+		})
 	}
-	return &adminv1.HandBackResponse{Messages: h.Messages, Restored: h.Restored, Differences: h.Differences}, nil
+	return &adminv1.HandBackResponse{Messages: h.Messages, Restored: restored, Differences: h.Differences}, nil
 }
 
 func (s *Service) mayHandBack(ctx context.Context, p *pair) error {
@@ -117,7 +139,7 @@ func (f *follower) releaseAll(ctx context.Context, h *handBack) error {
 		if h.Discard || own.QueueByID(k.Copy).Role() == meta.RoleMQTTStore {
 			h.Messages += k.Messages
 		}
-		list[i].Stage, list[i].Apart = released, k.bars()
+		list[i].Stage, list[i].Apart, list[i].Discarded = released, k.bars(), h.Discard
 	}
 	if err := f.keep(ctx, list...); err != nil {
 		return err
@@ -150,7 +172,14 @@ func (f *follower) handBack(ctx context.Context, own *meta.State, h *handBack) e
 	if err != nil {
 		return err
 	}
-	h.Restored, h.Differences = a.Restored, a.Differences
+	h.addRestored(a.Restored)
+	h.Differences = a.Differences
+	if err := f.s.store(ctx, f.pair); err != nil {
+		return err
+	}
+	if a.Unfinished != "" {
+		return errors.New(a.Unfinished)
+	}
 	c.save = func(ctx context.Context, taken map[uint64]uint64) error {
 		var list []kept
 		for id, n := range taken {

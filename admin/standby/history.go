@@ -33,18 +33,13 @@ type history struct {
 	Proven   bool // both clusters have meta.FeatureKeptCopies; nothing else is set otherwise
 	WentBack bool // it has never been in the state that the standby has named
 	Mark     mark
-	LastID   uint64
 	Notices  map[string]meta.Notice
 	Origins  []origin // for a standby that begins anew
 }
 
-// shared returns the highest ID that a primary which went back cannot have given out again.
-func (h *history) shared() uint64 {
-	if h.Mark.Index == 0 { // an earlier release has left no mark
-		return h.LastID
-	}
-	return h.Mark.LastID
-}
+// shared returns the highest ID that a primary which went back cannot have given out again. It is 0 for
+// a state without a mark, such as one of an earlier release.
+func (h *history) shared() uint64 { return h.Mark.LastID }
 
 // historyFor answers the question of r by state, which has all that is committed. It refuses an
 // earlier release, which would not understand WentBack.
@@ -57,7 +52,7 @@ func (s *Service) historyFor(state *meta.State, r *request) (history, error) {
 		}
 		return history{}, nil
 	}
-	h := history{Proven: true, WentBack: back, Mark: markOf(state), LastID: state.LastID(), Notices: meta.Notices.All(state)}
+	h := history{Proven: true, WentBack: back, Mark: markOf(state), Notices: meta.Notices.All(state)}
 	if r.Round.Known == 0 {
 		h.Origins = slices.Collect(maps.Values(originsOf(state, r.From.Cluster)))
 	}

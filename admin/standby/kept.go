@@ -24,6 +24,8 @@ type kept struct {
 	Apart bool
 	// Untried is set from the comparison until the source has accepted the rest of the copy.
 	Untried bool
+	// Discarded means that the operator has given up what the primary lacks.
+	Discarded bool
 	// Lost has the offsets that the primary lacked at the comparison, and Returned those that it has got
 	// back. While the stage is suspected, Lost limits the comparison unless it is empty.
 	Lost, Returned []queue.Range
@@ -161,6 +163,16 @@ func (f *follower) spared(e meta.Entity) bool {
 	return ok
 }
 
+// irreplaceable reports whether e has a copy that was kept for a loss, while the current round could not
+// read the queue that would replace it. The copy may then be the last one.
+func (f *follower) irreplaceable(e meta.Entity) bool {
+	_, loss := f.keptFor(e, func(k kept) bool { return k.Cause.isLoss() })
+	return loss && slices.ContainsFunc(copiesOf(f.defs, e), func(q *meta.Queue) bool {
+		_, fed := f.feeds[q.ID]
+		return !fed
+	})
+}
+
 // withhold takes the barred queues out of a round. Such a queue has a feed for as long as it is empty,
 // because the standby then lacks nothing.
 func (f *follower) withhold(r *round) {
@@ -205,8 +217,9 @@ func (f *follower) ripen(r *round) {
 		}
 	}
 	for id, k := range f.kept {
-		if k.Stage == released && k.Apart && !f.ripe[id] {
-			f.ripe[id], f.matched, r.hurry = true, [2]*meta.State{}, true
+		if k.Stage == released && k.Apart && !f.s.broker.State().Deleted(id) {
+			r.hurry = r.hurry || !f.ripe[id] // an irreplaceable one may wait for long
+			f.ripe[id], f.matched = true, [2]*meta.State{}
 		}
 	}
 }

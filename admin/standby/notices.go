@@ -72,6 +72,9 @@ func (f *follower) recordFor(n meta.Notice) (kept, bool) {
 	copied := n.Queue != 0 && n.Queue <= f.pair.Known // c is, or stands in for, the copy of n.Queue
 	unwanted := isKept && !was.Cause.isLoss()
 	loss := kept{Copy: c.ID, Source: n.Queue, Cause: lostMessages, Apart: was.Apart}
+	if was.Apart { // the notice may be about a later queue with the name, whose erasure must not cover c
+		loss.Source = was.Source
+	}
 	erasure := kept{Copy: c.ID, Stage: released, Cause: erased, Apart: true}
 	switch n.Kind {
 	case meta.QueueLost:

@@ -28,7 +28,7 @@ const (
 const (
 	opHistory op = iota + 16 // Round.Seen -> Round.History, Round.Hash
 	opCompare                // Parcels -> Receipts
-	opRestore                // Tenants, WentBack, Queues, Definitions -> Restored, Differences
+	opRestore                // Tenants, WentBack, Queues, Definitions -> Restored, Differences, Unfinished
 	opProbe                  // opCompare between the nodes of one cluster
 )
 
@@ -79,6 +79,7 @@ type reply struct {
 	Receipts map[uint64]*receipt
 
 	Restored, Differences []string
+	Unfinished            string // why there is more to restore
 
 	// The receiver notes these.
 	size   int

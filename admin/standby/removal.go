@@ -42,7 +42,7 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) erro
 	}
 	for _, k := range f.keptAt(own, released) {
 		c := own.QueueByID(k.Copy)
-		if !k.Apart || f.spared(c) {
+		if !k.Apart || f.spared(c) || f.irreplaceable(c) {
 			continue
 		}
 		obsolete = append(obsolete, c)
@@ -50,7 +50,7 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) erro
 			f.pair.forgetInstant()
 		}
 	}
-	obsolete = slices.DeleteFunc(obsolete, f.spared)
+	obsolete = slices.DeleteFunc(obsolete, func(e meta.Entity) bool { return f.spared(e) || f.irreplaceable(e) })
 	if len(obsolete) > 0 {
 		if err := f.s.store(ctx, f.pair); err != nil {
 			return err
@@ -124,8 +124,10 @@ func (f *follower) undoAge(r *round, c *meta.Queue) time.Duration {
 		return 0
 	case !f.history.Proven:
 		return shelfTime
-	case isKept && k.Cause != deleted: // the primary has the messages, or the operator has given them up
+	case isKept && k.Discarded:
 		return 0
+	case isKept && k.Cause.isLoss(): // the primary may lack more than a comparison has found
+		return shelfTime
 	case !f.s.broker.Adopted(upgrade.StandbyUndo):
 		return shelfTime
 	}

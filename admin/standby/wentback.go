@@ -65,10 +65,11 @@ func (f *follower) voidOrigins(ctx context.Context) error {
 func (f *follower) suspectAll(theirs *meta.State) (list []kept) {
 	for c := range f.s.broker.State().AllQueues() {
 		k := kept{Copy: c.ID, Cause: lostHistory}
-		if was, ok := f.kept[c.ID]; ok && was.Cause != lostHistory {
+		was, ok := f.kept[c.ID]
+		if ok && was.Cause != lostHistory {
 			k.Cause, k.Apart = was.Cause, true // it stays kept if the primary returns to its later state
 		}
-		if q := theirs.AnyQueue(c.VHost, c.Name); q != nil {
+		if q := theirs.AnyQueue(c.VHost, c.Name); q != nil && (!k.Apart || q.ID == was.Source) {
 			k.Source = q.ID
 		}
 		if c.Lasts(meta.ThroughStandby) && k.Cause.isLoss() {
