@@ -606,6 +606,11 @@
     - subject: a command that fails
       rabbitmq: its exit codes and texts
       brokerd: '[those of `brokerctl`](brokerctl.md), which released scripts rely on'
+    - subject: '`clear_vhost_limits` for a vhost without limits'
+      rabbitmq: 'fails'
+      brokerd: 'succeeds'
+      matches:
+        - '^rabbitmqctl clear_vhost_limits fails: true => false$'
     - subject: '`eval`, `remote_shell`, `encode` and other commands for Erlang'
       rabbitmq: work
       brokerd: fail and say what to use, except for the expressions of RabbitMQ's operator and of Puppet

@@ -4,7 +4,6 @@ package differential
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -194,11 +193,7 @@ func (g provisioner) topology() []resource {
 	if g.oneIn(3) {
 		source, kind, destination = "amq.topic", "exchange", x
 	}
-	flat := g.values()
-	maps.DeleteFunc(flat, func(_ string, v any) bool { // RabbitMQ cannot list a binding with a nested table
-		_, nested := v.(object)
-		return nested
-	})
+	bound := g.values()
 	const declared = "name vhost type durable auto_delete arguments"
 	return []resource{
 		{kind: "exchange", path: route("exchanges", g.vhost, x), fields: declared + " internal",
@@ -210,7 +205,13 @@ func (g provisioner) topology() []resource {
 			list: g.inVHost("list_queues", "name", "durable", "arguments"), clear: g.inVHost("delete_queue", q),
 			section: "queues", entry: object{"vhost": g.vhost, "name": q}},
 		{kind: "binding", path: route("bindings", g.vhost, "e", source, kind[:1], destination),
-			body: object{"routing_key": pick(g.generator, "", g.oddText(), g.oddText()), "arguments": flat}, list: g.inVHost("list_bindings"),
+			body: object{"routing_key": g.bindingKey(bound), "arguments": bound}, list: g.inVHost("list_bindings"),
 			section: "bindings", entry: object{"vhost": g.vhost, "source": source, "destination": destination, "destination_type": kind}},
 	}
+}
+
+// bindingKey has no tilde beside arguments, because RabbitMQ answers 500 for such a binding.
+func (g provisioner) bindingKey(arguments object) string {
+	key := pick(g.generator, "", g.oddText(), g.oddText())
+	return either(len(arguments) > 0, strings.ReplaceAll(key, "~", "-"), key)
 }

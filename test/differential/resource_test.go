@@ -64,7 +64,8 @@ func (p *program) writeByImport(r resource) {
 	p.change(r.kind, "POST", "definitions", object{r.section: []any{entry}})
 }
 
-// deleteByHTTP takes the key of a binding from the broker, as Terraform does.
+// deleteByHTTP takes the key of a binding from the broker. It escapes that again, as Terraform does,
+// where RabbitMQ needs it, and otherwise sends it as it is, as Ansible does.
 func (p *program) deleteByHTTP(r resource) {
 	p.add("DELETE "+r.path, func(s *side) {
 		path := r.path
@@ -74,7 +75,11 @@ func (p *program) deleteByHTTP(r resource) {
 			if list, _ := answer.([]any); len(list) > 0 {
 				key = list[0].(object)["properties_key"].(string)
 			}
-			path = route(path, key)
+			if key == "." || key == ".." { // a path would resolve these
+				key = strings.Repeat("%252E", len(key))
+			}
+			text := r.body["routing_key"].(string)
+			path = either(strings.ContainsAny(text, "%+~"), route(path, key), path+"/"+strings.ReplaceAll(key, "~", "%7E"))
 		}
 		status, _ := s.call("guest", "DELETE", path, nil)
 		s.facts.note("DELETE "+r.kind+" status", status)

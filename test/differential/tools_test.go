@@ -67,9 +67,9 @@ func TestDifferentialTools(t *testing.T) {
 	known := slices.Concat(readTable(t, differencesFile), threeReplicas)
 	lists{pair{rabbit, c[0].broker}, known, c[0], brokerctl}.check(t)
 	brokers := pair{rabbit, c.anyNode()}
+	// The programs run in turn, so that no list of vhosts or users meets a deletion.
 	for seed := *firstSeed; seed < *firstSeed+*toolSeeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
 			provision(seed).play(t, brokers, known)
 		})
 	}

@@ -99,3 +99,14 @@ func TestSeriesForAlertsOfRabbitMQ(t *testing.T) {
 		t.Error("a message without a timestamp has a series, by which it would look decades old")
 	}
 }
+
+func TestPropertiesKeyWithoutEscaping(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t)
+	const pair = "/api/bindings/%2F/e/amq.topic/e/amq.fanout"
+	for _, body := range []string{`{"routing_key":"#","arguments":{"a":1}}`, `{"routing_key":"a #"}`, `{"routing_key":"~%","arguments":{"a":1}}`} {
+		r.expect(step{"POST", pair, body, 201, ""})
+		key := r.get(pair).([]any)[0].(map[string]any)["properties_key"].(string)
+		r.expect(step{"DELETE", pair + "/%23", "", 404, ""}, step{"DELETE", pair + "/" + key, "", 204, ""})
+	}
+}

@@ -32,9 +32,23 @@ func argumentsDigest(arguments []byte) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:digestLength]
 }
 
-// hasPlainKey matches the key from a client that did not encode the routing key.
-func hasPlainKey(b *meta.Binding, key string) bool {
-	return len(b.Arguments) == 0 && b.RoutingKey != "" && b.RoutingKey == key
+// likeness rates how well a key in a path names b; 0 is not at all. Many clients, such as Ansible, do
+// not escape the properties key for the path, so its routing key arrives partly or wholly decoded.
+func likeness(b *meta.Binding, key string) int {
+	if key == propertiesKey(b) {
+		return 3
+	}
+	named := b.RoutingKey != ""
+	if len(b.Arguments) > 0 {
+		key, named = strings.CutSuffix(key, "~"+argumentsDigest(b.Arguments))
+	}
+	switch decoded, err := url.QueryUnescape(key); {
+	case named && key == b.RoutingKey:
+		return 2
+	case named && err == nil && decoded == b.RoutingKey:
+		return 1
+	}
+	return 0
 }
 
 // implicit returns a queue's binding to the default exchange, which is not stored.
@@ -124,19 +138,17 @@ func (c *call) findBinding() (*meta.Binding, error) {
 	if err != nil {
 		return nil, err
 	}
-	var plain *meta.Binding
+	var found *meta.Binding
+	best := 0
 	for b := range bindings {
-		if propertiesKey(b) == c.params["key"] {
-			return b, nil
-		}
-		if hasPlainKey(b, c.params["key"]) {
-			plain = b
+		if n := likeness(b, c.params["key"]); n > best {
+			found, best = b, n
 		}
 	}
-	if plain == nil {
+	if found == nil {
 		return nil, errNotFound
 	}
-	return plain, nil
+	return found, nil
 }
 
 func getBinding(c *call) (any, error) {

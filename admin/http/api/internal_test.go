@@ -33,12 +33,12 @@ func TestSegments(t *testing.T) {
 func TestPropertiesKey(t *testing.T) {
 	for key, want := range map[string]string{"": "~", "a.b": "a.b", "~": "%7E", "a/b c": "a%2Fb+c", "größe": "gr%C3%B6%C3%9Fe", "#": "%23"} {
 		b := &meta.Binding{RoutingKey: key}
-		if got := propertiesKey(b); got != want || key != "" && !hasPlainKey(b, key) {
+		if got := propertiesKey(b); got != want || key != "" && likeness(b, key) == 0 {
 			t.Errorf("%q: %q, want %q", key, got, want)
 		}
 	}
 	one, two := &meta.Binding{RoutingKey: "k", Arguments: []byte{1}}, &meta.Binding{RoutingKey: "k", Arguments: []byte{2}}
-	if key := propertiesKey(one); len(key) != len("k~")+digestLength || propertiesKey(two) == key || hasPlainKey(one, "k") {
+	if key := propertiesKey(one); len(key) != len("k~")+digestLength || propertiesKey(two) == key || likeness(one, "k") > 0 {
 		t.Errorf("with arguments: %q", key)
 	}
 }
