@@ -80,16 +80,17 @@ func (r *run) play(s script) error {
 // until repeats a request while its answer is not yet the expected one. A publish may have none.
 func (r *run) until(request, answer string) error {
 	var last error // that says more than that nothing came
-	patience := r.patience
+	patience, forAnswer := r.patience, r.patience
 	if strings.Contains(request, "> basic.publish ") {
-		r.patience = min(patience, quiet)
-		defer func() { r.patience = patience }()
+		forAnswer = min(patience, quiet)
 	}
 	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
 		if err := r.step(request); err != nil {
 			return err
 		}
+		r.patience = forAnswer // not for the request, which may have to connect first
 		err := r.step(answer)
+		r.patience = patience
 		if err == nil {
 			return nil
 		}
