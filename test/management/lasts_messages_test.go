@@ -11,7 +11,7 @@ import (
 )
 
 // engineBookkeeping are the messageFields that hold no state of a message, or only a derived one.
-const engineBookkeeping = `memBlock: subqueue buffer packed lengths timed overdue reclaimed owed taken segs open spill sent
+const engineBookkeeping = `memBlock: subqueue buffer packed lengths timed overdue reclaimed owed taken segs folded open spill sent
 	death: lo hi
 	SavedRun: First Last
 	Update: Whole End Window Behind Busy`
