@@ -124,6 +124,7 @@ func TestRules(t *testing.T) {
 		{"gone before a deletion", "lost", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{}); s.strike(Absent, "own", 20) }},
 		{"deleted without a leader", "", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{}); s.killAt(19); s.strike(Absent, "own", 20) }},
 		{"gone before its TTL", "lost", Traits{Type: Quorum, TTL: time.Minute}, func(s *sample) { s.vanish(Exit{}) }},
+		{"seen to expire too soon", "lost", Traits{Type: Quorum, TTL: time.Minute}, func(s *sample) { s.vanish(Exit{Dropped: seconds(10)}) }},
 		{"seen to be dropped without cause", "lost", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{Dropped: seconds(10)}) }},
 		{"in flight at a kill", "", Traits{Type: Quorum}, func(s *sample) {
 			s.vanish(Exit{Consumed: seconds(20)})

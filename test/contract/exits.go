@@ -12,11 +12,23 @@ type Exit struct {
 	Dropped  []time.Duration
 }
 
-// mayHaveDropped reports whether the queue can have given a message up on purpose.
-func (c *checker) mayHaveDropped(id string) bool {
+// givenUp reports whether the queue was seen to let go of a message for a cause that applied to it. That
+// accounts for the message as a dead letter does.
+func (c *checker) givenUp(id string) bool {
 	e := c.Exits[id]
-	// The node of an MQTT client acknowledges what expires there.
-	return c.Exits == nil || len(e.Dropped) > 0 || (!c.settles() && len(e.Consumed) > 0)
+	if len(e.Dropped) > 0 && c.mayBeRemoved(id) {
+		return true
+	}
+	times := e.Dropped
+	if !c.settles() { // the node of an MQTT client acknowledges what expires there
+		times = slices.Concat(times, e.Consumed)
+	}
+	return len(times) > 0 && c.DeadLetters == "" && slices.ContainsFunc(reasons, func(reason string) bool {
+		if reason == "expired" {
+			return c.mayDrop(id, reason, slices.Max(times)+travelTime)
+		}
+		return c.mayDrop(id, reason, Never)
+	})
 }
 
 // droppedBy reports whether the queue is known to have given a message up by that time.
@@ -36,8 +48,14 @@ func (c *checker) mayHaveMissed(conn *Connection, id string) bool {
 		if sent > conn.To+2*travelTime { // the queue may not have heard of its end
 			return c.slow(conn, sent) && c.slow(conn, conn.To)
 		}
-		broke := conn.Err != nil && conn.To <= way.To
-		return broke || c.slow(conn, sent) || c.doubts(staleDelivery, "").touch(way)
+		if !c.slow(conn, sent) && !c.doubts(staleDelivery, "").touch(way) {
+			return conn.Err != nil && conn.To <= way.To
+		}
+		// A delay, a drain or a switchover costs a delivery only with its connection.
+		way.To += lateTime
+		return (conn.Err != nil && conn.To <= way.To) || slices.ContainsFunc(c.Incidents, func(i *Incident) bool {
+			return i.Effect&Losses&^Drain != 0 && way.Overlaps(Span{i.From, i.To + relayTime})
+		})
 	})
 }
 

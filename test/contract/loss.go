@@ -23,7 +23,7 @@ func (c *checker) checkLosses() {
 		if p == nil || c.unsubscribed(p) {
 			continue
 		}
-		arrived := c.consumed(id) || reread[id] != nil
+		arrived := c.consumed(id) || reread[id] != nil || c.givenUp(id)
 		excused := c.mayVanish(p)
 		if !arrived && !excused && trimmed > 0 {
 			excused, trimmed = true, trimmed-1
@@ -32,7 +32,7 @@ func (c *checker) checkLosses() {
 	}
 }
 
-// mayVanish reports whether a message may leave without an acknowledgement or a dead letter.
+// mayVanish reports whether a message may leave without a trace.
 func (c *checker) mayVanish(p *Publish) bool {
 	since := Span{c.first(p.ID).From, Never}
 	way := p.By.Node
@@ -43,10 +43,10 @@ func (c *checker) mayVanish(p *Publish) bool {
 	case c.Type == MQTTClean && !c.subscribedThroughout(p) && !c.framed(p):
 	case p.Delay > 0 && c.Overflow == RejectPublish && !c.Linked: // refused when it was due
 	case p.TTL > 0 && c.Linked: // the queue of a link has no dead letters
-	case c.DeadLetters == "" && c.droppable(p.ID, Never) && c.mayHaveDropped(p.ID):
+	case c.Exits == nil && c.DeadLetters == "" && c.droppable(p.ID, Never):
 	case p.Transient && c.doubts(lostMemory, way).touch(since):
 	case c.doubts(lostDisk, way).touch(since):
-	case c.mayBeRemoved(p.ID) && (c.mayHaveDropped(p.ID) || c.mayHaveGoneUnseen(p)):
+	case c.mayBeRemoved(p.ID) && (c.Exits == nil || c.mayHaveGoneUnseen(p)):
 	case c.lostInFlight(p.ID, since):
 	default:
 		return false
@@ -58,7 +58,7 @@ func (c *checker) mayVanish(p *Publish) bool {
 // lose one that was delivered but not confirmed.
 func (c *checker) mayNotReturn(id string) bool {
 	p := c.confirm(id)
-	return p == nil || c.mayVanish(p)
+	return p == nil || c.givenUp(id) || c.mayVanish(p)
 }
 
 // lostInFlight reports whether a delivery that needs no acknowledgement may have been lost during s.

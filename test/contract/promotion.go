@@ -55,10 +55,13 @@ func (c *checker) checkPromoted() {
 		p, seen := c.confirm(id), slices.Concat(c.got[id], c.dead[id])
 		switch {
 		case p == nil, p.To >= c.Promotion.Complete, c.Type == MQTTClean, slices.ContainsFunc(seen, settled):
-		case c.droppedBy(id, c.Promotion.Complete) && c.mayVanish(p):
+		case c.droppedBy(id, c.Promotion.Complete) && c.givenUp(id):
+		case p.Transient && !c.replicated(Never): // a standby has what a restart keeps
 		case c.MaxAge > 0 && p.From+c.MaxAge <= c.Promotion.Complete:
 		default:
-			c.judge("promoted", slices.ContainsFunc(seen, c.bySuccessor), c.trims() || c.mayVanish(p), what, id)
+			// It may be the former primary that has given it up.
+			excused := c.trims() || c.givenUp(id) || c.mayVanish(p)
+			c.judge("promoted", slices.ContainsFunc(seen, c.bySuccessor), excused, what, id)
 		}
 	}
 }
@@ -71,7 +74,7 @@ func (c *checker) checkRescued() {
 		if p == nil || c.unsubscribed(p) {
 			continue
 		}
-		rule, arrived := "lost", c.consumed(id)
+		rule, arrived := "lost", c.consumed(id) || c.givenUp(id)
 		// Neither a clean session nor a short retention leaves anything for a rescue.
 		if c.Promotion.MayLack(p.By.Node, p.To) && c.Type != MQTTClean && !c.trims() {
 			rule = "rescued"

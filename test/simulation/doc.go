@@ -33,7 +33,7 @@
 // switchovers and forced promotions. standby.go lists these parts; other seeds have none of them.
 // Their operator also rotates the password, loads a definitions file, and recreates queues and virtual
 // hosts. After the lanes have ended, the primary may lose a node or go back to snapshots (disasters.go).
-// A series of 20 or more such seeds fails if a rule about losses excuses over 15% of its cases. A
+// A series of 100 or more such seeds fails if a rule about losses excuses over 15% of its cases. A
 // switchover without a fault has no excuse for a repetition. The sites talk without TLS.
 //
 // Package contract has the rules for the lanes and workloads.

@@ -177,7 +177,7 @@ func TestSeeds(t *testing.T) {
 			snapshots.add(r.Transfers)
 			passed, messages = passed+1, messages+r.Confirmed
 			if passed%seriesLength == 0 {
-				t.Logf("%d seeds have passed", passed)
+				t.Logf("%d seeds have passed, with these weaknesses so far: %q", passed, weaknesses(tally, len(list)))
 			}
 			return nil
 		})
@@ -185,7 +185,7 @@ func TestSeeds(t *testing.T) {
 	_ = all.Wait() // the runs report to t
 	t.Logf("\n%v%v", tally, snapshots)
 	if len(list) >= seriesLength && passed == len(list) {
-		for _, weakness := range weaknesses(tally) {
+		for _, weakness := range weaknesses(tally, passed) {
 			t.Error(weakness)
 		}
 	}
@@ -199,12 +199,15 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// standbySeries is how many seeds it takes until no single lane with a backlog decides the share of excuses.
+const standbySeries = 100
+
 // weaknesses describes where a series has proved too little. One with a narrower focus has no bounds.
-func weaknesses(tally contract.Tally) []string {
+func weaknesses(tally contract.Tally, seeds int) []string {
 	switch {
 	case len(focus) == 0:
 		return tally.Weaknesses(seriesRules)
-	case slices.Equal(focus, parts{standby}):
+	case slices.Equal(focus, parts{standby}) && seeds >= standbySeries:
 		return tally.StandbyWeaknesses(standbyRules)
 	}
 	return nil
