@@ -67,6 +67,8 @@ func TestLingeringIsBounded(t *testing.T) {
 // urgent returns how many of the pending ops would start a commit.
 func (l *scriptLog) urgent() (n int) {
 	synctest.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, op := range l.pending {
 		if !op.Lazy {
 			n++
