@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime/debug"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,13 +23,14 @@ import (
 // countingQueue counts its calls. It attaches the consumer "slow" after a second.
 type countingQueue struct {
 	testfront.TakingQueue
-	consumers, errands, statuses int
+	consumers, errands atomic.Int64
+	statuses           int
 }
 
 func (q *countingQueue) Consume(c *queue.Consumer) error {
-	q.consumers++
+	q.consumers.Add(1)
 	if bytes.Contains(debug.Stack(), []byte("runErrand")) {
-		q.errands++
+		q.errands.Add(1)
 	}
 	if c.Tag == "slow" {
 		time.Sleep(time.Second)
@@ -89,29 +91,29 @@ func TestReaderRunsAStreakItself(t *testing.T) {
 		for i := range uint16(calls) {
 			send(1+i%2, &wire.BasicConsume{Queue: "q"})
 		}
-		if q.errands > 0 {
-			t.Errorf("%d errands while two channels are in use", q.errands)
+		if q.errands.Load() > 0 {
+			t.Errorf("%d errands while two channels are in use", q.errands.Load())
 		}
 		for range calls {
 			send(1, &wire.BasicConsume{Queue: "q"})
 			time.Sleep(time.Millisecond)
 		}
 		send(1, &wire.BasicConsume{Queue: "q", ConsumerTag: "slow"})
-		if want := calls + 2 - minStreak; q.errands != want {
-			t.Errorf("%d errands, want %d", q.errands, want)
+		if want := int64(calls + 2 - minStreak); q.errands.Load() != want {
+			t.Errorf("%d errands, want %d", q.errands.Load(), want)
 		}
 
-		began, before := time.Now(), q.consumers
+		began, before := time.Now(), q.consumers.Load()
 		send(1, &wire.BasicConsume{Queue: "q"})
 		send(2, &wire.BasicConsume{Queue: "q"})
-		if took := time.Since(began); took > 2*frontend.ErrandTick || q.consumers != before+1 {
-			t.Errorf("beside a slow errand, %d calls ran after %v; want that of the other channel", q.consumers-before, took)
+		if took := time.Since(began); took > 2*frontend.ErrandTick || q.consumers.Load() != before+1 {
+			t.Errorf("beside a slow errand, %d calls ran after %v; want that of the other channel", q.consumers.Load()-before, took)
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
 		send(1, &wire.BasicConsume{Queue: "q"})
-		if q.consumers != before+3 {
-			t.Errorf("%d of 3 calls ran after it", q.consumers-before)
+		if q.consumers.Load() != before+3 {
+			t.Errorf("%d of 3 calls ran after it", q.consumers.Load()-before)
 		}
 	})
 }
