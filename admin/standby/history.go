@@ -19,9 +19,10 @@ type mark struct {
 	LastID uint64 // up to here, an ID means the same in every history that has this mark
 }
 
+const marks meta.PairNotes[mark] = "mark"
+
 const (
-	marks    meta.PairNotes[mark] = "mark"
-	markName                      = "last"
+	markName = "last"
 	// maxRetired bounds the notices that a round deletes.
 	maxRetired = 2048
 )
