@@ -19,7 +19,7 @@ import (
 )
 
 // keys let the clusters prove their roles to each other when a password or a certificate no longer
-// works. Each learns the other's public key from an authenticated call. A claim that somebody repeats
+// works. Each learns the other's public key from an authenticated call. A claim that a stranger repeats
 // later changes no role wrongly, because generations only rise.
 type keys struct {
 	Seed    []byte `json:",omitempty"` // of this cluster's private key
@@ -90,7 +90,7 @@ func (s *Service) signRole() (claim, signature []byte) {
 	p := s.pairWithoutProgress()
 	c := &adminv1.RoleClaim{Cluster: p.Self, Partner: p.Partner, Replaced: p.Replaced,
 		Role: adminv1.StandbyRole(p.Role), Generation: p.Generation, SignTime: timestamppb.Now()}
-	if s.refusals.of(outgoing, p) != "" { // its text names the user, and whoever answers reads the claim
+	if s.refusals.of(outgoing, p) != "" { // its text names the user, and an unverified server reads the claim
 		c.Refusal = "its calls fail for a password or a certificate; its status has the details"
 	}
 	claim, err := proto.Marshal(c)

@@ -10,7 +10,7 @@ import (
 
 // The write of messages whose confirm nobody awaits lingers for one to two lingerSteps. Those that are
 // acknowledged meanwhile are never written, and the others share a block and a sync. Any write of the
-// queue that somebody waits for ends the wait.
+// queue that a client waits for ends the wait.
 //
 // Their publishers get their budgets back at once, or the wait would limit their rate. A bound for the
 // whole node takes the place of those budgets. Beyond it, messages are written without a wait.

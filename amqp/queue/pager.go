@@ -248,7 +248,7 @@ func (pg *pager) blockLoaded(j *loadJob) {
 		return
 	}
 	if j.damage != nil && j.outdated(b) {
-		return // whoever needs b loads it again
+		return // the next reader of b loads it again
 	}
 	if j.spillLost {
 		q.log.dropSpill(b)
