@@ -20,7 +20,8 @@ import (
 
 // keys let the clusters prove their roles to each other when a password or a certificate no longer
 // works. Each learns the other's public key from an authenticated call. A claim that a stranger repeats
-// later changes no role wrongly, because generations only rise.
+// later demotes no newer primary, because generations only rise. It can still complete a switchover that
+// was cut off, although the former primary has since been promoted by force.
 type keys struct {
 	Seed    []byte `json:",omitempty"` // of this cluster's private key
 	Partner []byte `json:",omitempty"` // the other's public key
