@@ -88,7 +88,8 @@ async function main() {
     const connections = await Promise.all(addresses.map(connect))
     await scenario(...connections)
     await new Promise(setImmediate) // rhea sends its outcomes
-    await Promise.all(connections.map(close))
+    // The temporary queues end with the first connection, which would detach the senders of the second.
+    for (const connection of connections.reverse()) await close(connection)
     console.log('ok', name)
   }
   process.exitCode = 0
