@@ -39,5 +39,6 @@
 // primary becomes a standby of the next generation, and only then the standby becomes its primary. A
 // forced promotion skips a generation, and so wins over a switchover that it overtakes.
 //
-// When the clusters cannot log in to each other, they exchange their roles signed (fence.go).
+// When the clusters cannot log in to each other, they exchange their roles signed (fence.go). That can
+// stop a primary, but never makes one.
 package standby

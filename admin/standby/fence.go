@@ -20,8 +20,7 @@ import (
 
 // keys let the clusters prove their roles to each other when a password or a certificate no longer
 // works. Each learns the other's public key from an authenticated call. A claim that a stranger repeats
-// later demotes no newer primary, because generations only rise. It can still complete a switchover that
-// was cut off, although the former primary has since been promoted by force.
+// later demotes no newer primary, because generations only rise. It promotes nobody either; see believe.
 type keys struct {
 	Seed    []byte `json:",omitempty"` // of this cluster's private key
 	Partner []byte `json:",omitempty"` // the other's public key
@@ -109,7 +108,10 @@ func (s *Service) believe(ctx context.Context, claim, signature []byte) *greetin
 	}
 	g := &greeting{Cluster: c.GetCluster(), Partner: c.GetPartner(), Replaced: c.GetReplaced(),
 		Role: meta.PairRole(c.GetRole()), Generation: c.GetGeneration()}
-	if p.knows(g) && g.Generation > p.Generation { // so that a repeated claim costs little
+	// Only a call with a login completes a switchover. The claim of a primary that has stepped down may
+	// be a recording, from before it was promoted by force.
+	promotes := p.Role == meta.Standby && g.Role == meta.Standby
+	if !promotes && p.knows(g) && g.Generation > p.Generation { // so that a repeated claim costs little
 		if err := s.obey(ctx, g); err != nil {
 			s.log.Warn("the role of the other cluster cannot be stored", "error", textOf(err))
 		}

@@ -154,6 +154,22 @@ func TestFenceIgnoresRepeatedComplaint(t *testing.T) {
 	})
 }
 
+func TestRepeatedClaimPromotesNobody(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		done := b.beginSwitchover(a, meta.Standby)
+		between(a, b, (*testnet.Proxy).Cut)
+		b.refused("the switchover", codes.Aborted, <-done)
+		recorded := a.claimFor(b)
+		a.promote()
+		b.ok(b.pair.Fence(b.ctx, recorded))
+		b.equal("role", b.status().GetRole(), following)
+		between(a, b, (*testnet.Proxy).Mend)
+		b.awaitCopy()
+	})
+}
+
 func TestFenceAnswersDetachedPrimary(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
