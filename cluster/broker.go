@@ -143,6 +143,8 @@ type Options struct {
 	StoreWrites func() uint64
 	// StoreLost says that the opening of Store has found messages missing.
 	StoreLost bool
+	// StoreUnsynced says that Store may lack the last confirmed messages of the previous run.
+	StoreUnsynced bool
 	// Machine may delay the writes of the metadata and of replicated queues.
 	Machine machine.Machine
 	// Opened receives the Broker before it joins the cluster, for callers that need the cluster's

@@ -102,7 +102,7 @@ type Engine struct {
 	Stream *stream.Stream
 	MQTT   *mqttstore.Engine // of a meta.MQTTStore
 	Frozen bool              // a restore has yet to fill it
-	Older  bool              // it has no other replica, and this node has started from an older copy of its disk
+	Older  bool              // it has no other replica, and this node may have started without its last writes
 }
 
 // Engine starts the engine of a queue if needed. It returns nil unless this node leads the queue.
@@ -112,6 +112,7 @@ func (b *Broker) Engine(id uint64) *Engine {
 	}
 	if e := b.engines.get(id); e != nil && !e.shelved.Load() {
 		older := (b.cluster.Missed() > 0 || b.cluster.RolledBack() != nil) && b.State().OnlyOn(e.def, b.opts.NodeID)
+		older = older || (b.opts.StoreUnsynced && e.def.Group == 0)
 		return &Engine{e.def, e.queue, e.stream, e.mqtt, e.settings.Load().Frozen, older}
 	}
 	return nil

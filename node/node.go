@@ -243,6 +243,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		RosterFile:     rosterFile(n.dir.Path()),
 		StampFile:      stampFile(n.dir.Path()),
 		StoreLost:      n.keysLost || n.store.Stats().KeysLost,
+		StoreUnsynced:  n.store.Unsynced(),
 		StoreWrites:    func() uint64 { return uint64(n.store.Stats().Commits) },
 		LastRun:        n.dir.LastRun(),
 		NoteRun:        n.dir.NoteRun,

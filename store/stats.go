@@ -77,3 +77,7 @@ func (s *Store) FreeBytes() int64 {
 	}
 	return free
 }
+
+// Unsynced reports whether the last run may have ended with confirmed writes that were not synced. It
+// assumes that the sync mode was the same, and must be called before Recovered.
+func (s *Store) Unsynced() bool { return s.crashed.Load() && s.opt.Sync != SyncAlways }

@@ -39,6 +39,9 @@ func (f *follower) judge(ctx context.Context, r *round) error {
 	if err := f.compare(ctx, f.defs); err != nil {
 		return err
 	}
+	if err := f.keep(ctx, f.laterDamage(ctx, r)...); err != nil {
+		return err
+	}
 	var changed []kept
 	own := f.s.broker.State()
 	for _, was := range f.keptAt(own, suspected, owed, released) {
@@ -78,7 +81,7 @@ func (f *follower) divergences(r *round) (list []kept) {
 			r.lagging[q.ID] = "its copy has other messages: upgrade both clusters for standby hand-back, " +
 				"keep them with standby promote --force, or run standby follow --discard"
 			continue
-		default: // after an ordinary crash, a comparison would take consumed messages for lost
+		default: // a comparison would take consumed messages for lost; see queue.ErrHoles
 			f.s.log.Warn("a queue is copied again, because one of the clusters has lost writes", "vhost", q.VHost, "queue", q.Name)
 			k = kept{Copy: c.ID, Source: q.ID, Cause: lostMessages, Stage: released, Apart: true}
 			f.pair.forgetInstant()
@@ -86,6 +89,39 @@ func (f *follower) divergences(r *round) (list []kept) {
 		list = append(list, k)
 	}
 	return list
+}
+
+// laterDamage returns new records for the copies that are apart, and have messages that their sources
+// have dropped as damaged since the comparison. Damage ends a feed, each new feed reports it, and no
+// such copy is replaced without a feed. So the follower learns of it in time.
+func (f *follower) laterDamage(ctx context.Context, r *round) (list []kept) {
+	for _, k := range f.keptAt(f.s.broker.State(), owed, released) {
+		u := r.updates[k.Source]
+		if u == nil || u.Damaged == nil || !k.Apart || k.Discarded || !f.history.Proven {
+			continue
+		}
+		damaged := queue.CopyInventory{Present: u.Damaged.Offsets}
+		damaged.Omit(k.Lost)
+		here := f.probeCopy(ctx, &k, holding{Queue: damaged})
+		if here.Failure != "" {
+			f.fail(r, k.Source, here.Failure)
+			continue
+		}
+		if lost := &here.Holding.Queue; lost.Count() > 0 {
+			k.owe(lost)
+			list = append(list, k)
+		}
+	}
+	return list
+}
+
+// owe adds messages to those that wait for a hand-back.
+func (k *kept) owe(lost *queue.CopyInventory) {
+	returned := queue.CopyInventory{Present: k.Returned}
+	returned.Omit(lost.Present)
+	k.Stage, k.Returned = owed, returned.Present
+	k.Lost = queue.Union(slices.Concat(k.Lost, lost.Present))
+	k.Messages += lost.Count()
 }
 
 // widened returns the limit for the comparison after a further loss, whose offsets may be unknown.

@@ -26,8 +26,9 @@ type kept struct {
 	Untried bool
 	// Discarded means that the operator has given up what the primary lacks.
 	Discarded bool
-	// Lost has the offsets that the primary lacked at the comparison, and Returned those that it has got
-	// back. While the stage is suspected, Lost limits the comparison unless it is empty.
+	// Lost has the offsets that the primary lacked at the comparison, or has found damaged since. It has got
+	// back those that are also in Returned. While the stage is suspected, Lost limits the comparison
+	// unless it is empty.
 	Lost, Returned []queue.Range
 	Offset         uint64 // from which the primary lacks a stream
 	Messages       uint64 // that have yet to be handed back

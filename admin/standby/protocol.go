@@ -158,7 +158,7 @@ type update struct {
 	Busy     bool
 	Content  content
 
-	// These explain Diverged.
+	// These explain Diverged. A new feed has Damaged too; see queue.Feed.Damage.
 	Holes   bool          // the source has lost nothing, but has messages that the copy cannot take
 	Damaged *queue.Damage // if not nil, the source has lost nothing else
 }

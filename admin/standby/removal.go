@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
@@ -97,6 +98,7 @@ func (f *follower) removeAll(ctx context.Context, r *round, list []meta.Entity) 
 			undoable = append(undoable, q)
 		}
 	}
+	f.removeReturned(ctx, undoable)
 	shelved := f.withMessages(ctx, undoable)
 	return inStages(list, func(entity meta.Entity) error {
 		_, c, _ := commandsOf(entity)
@@ -116,6 +118,26 @@ func (f *follower) removeAll(ctx context.Context, r *round, list []meta.Entity) 
 	})
 }
 
+// removeReturned takes the messages that were handed back out of copies that go to undo, because a
+// restore would repeat them. A copy that cannot be written goes there whole.
+func (f *follower) removeReturned(ctx context.Context, list []*meta.Queue) {
+	asked, removals := map[uint64]*parcel{}, map[uint64]*parcel{}
+	for _, c := range list {
+		if len(f.kept[c.ID].Returned) > 0 {
+			asked[c.ID] = new(parcel)
+		}
+	}
+	for id, r := range f.s.deliver(ctx, opHold, f.pair.Revision, asked) {
+		returned := r.Holding.Queue
+		returned.Omit(outside(f.kept[id].Lost))
+		returned.Omit(outside(f.kept[id].Returned))
+		if r.Failure == "" {
+			removals[id] = &parcel{Ticket: r.Ticket, Content: content{Queue: &queue.Update{Gone: returned.Present}}}
+		}
+	}
+	f.s.deliver(ctx, opApply, f.pair.Revision, removals)
+}
+
 // undoAge returns how long undo keeps the messages of a copy that is deleted in r.
 func (f *follower) undoAge(r *round, c *meta.Queue) time.Duration {
 	k, isKept := f.kept[c.ID]
@@ -126,7 +148,7 @@ func (f *follower) undoAge(r *round, c *meta.Queue) time.Duration {
 		return shelfTime
 	case isKept && k.Discarded:
 		return 0
-	case isKept && k.Cause.isLoss(): // the primary may lack more than a comparison has found
+	case isKept && k.Cause.isLoss(): // the primary may yet find damage in what was not handed back
 		return shelfTime
 	case !f.s.broker.Adopted(upgrade.StandbyUndo):
 		return shelfTime

@@ -98,6 +98,9 @@ func (src *source) open(pins *queue.Pins, rest bool) (err error) {
 		src.queue, err = src.Queue.StandbySource().OpenRest(&h.Queue, pins)
 	default:
 		src.queue, err = src.Queue.StandbySource().OpenFeed(&h.Queue, pins, src.Older)
+		if err == nil {
+			src.update.Damaged = src.queue.Damage
+		}
 	}
 	if errors.Is(err, queue.ErrDiverged) {
 		src.update.Diverged, src.update.Holes = true, errors.Is(err, queue.ErrHoles)

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/dedup"
@@ -19,6 +20,8 @@ import (
 type Feed struct {
 	// Admit, if set, may refuse Read a block of so many bytes. It must not block.
 	Admit func(bytes int) bool
+	// Damage has all that the engine had dropped as unreadable before OpenFeed, or is nil.
+	Damage *Damage
 
 	q    *Queue
 	pins *Pins
@@ -118,7 +121,10 @@ func (s *StandbySource) OpenFeed(h *CopyInventory, pins *Pins, older bool) (*Fee
 			return &Damage{lost}
 		}
 		if len(subtract(present, h.Present)) > 0 {
-			return ErrHoles
+			return s.explainHoles(h)
+		}
+		if len(s.damaged) > 0 {
+			f.Damage = &Damage{slices.Clone(s.damaged)}
 		}
 		f.update.Gone, f.keyTime = subtract(h.Present, present), h.KeyTime-keySlack
 		return nil

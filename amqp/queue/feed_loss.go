@@ -39,6 +39,18 @@ func (s *StandbySource) mayHaveLost(h *CopyInventory, end uint64, older bool) bo
 	return (older || s.q.mark.missing) && has(l.found, l.begin)
 }
 
+// explainHoles returns the error for a copy that lacks earlier messages. Either the copy has lost those,
+// or they have returned because the source's log went back. So ErrHoles needs a recovery that has reached
+// the end of what the copy had then. The runner calls it.
+func (s *StandbySource) explainHoles(h *CopyInventory) error {
+	for _, end := range h.Ends {
+		if s.mayHaveLost(h, end, true) {
+			return ErrDiverged
+		}
+	}
+	return ErrHoles
+}
+
 // Common returns the present messages among offsets, with their Probes. Two queues that agree on the
 // result have the same messages there. Errors include ErrUnavailable.
 func (s *StandbySource) Common(offsets []Range) (CopyInventory, error) {

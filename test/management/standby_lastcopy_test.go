@@ -1,7 +1,10 @@
 package management
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +12,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/undo"
+	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -58,7 +63,6 @@ func TestHandedBackCopyWaitsForItsSuccessor(t *testing.T) {
 		a.must(a.StartAll())
 		b.awaitCopy()
 		b.equal("the copy is replaced", b.state().Deleted(kept), true)
-		b.await("the former copy in undo", func(*adminv1.Standby) bool { return len(b.undoable("/")) == 1 })
 	})
 }
 
@@ -147,7 +151,22 @@ func TestSnapshotWithoutMarkKeepsTenantsApart(t *testing.T) {
 	})
 }
 
-func TestOnlyADiscardedCopySkipsUndo(t *testing.T) {
+// shelved waits until all deleted copies with a name have reached undo, and counts their messages.
+func (s *site) shelved(name string) (n uint64) {
+	s.t.Helper()
+	bin := undo.Name{VHost: s.state().VHostIdentity("/"), Queue: name}
+	s.await("the end of the shelves", func(*adminv1.Standby) bool { return len(bin.Shelves(s.state())) == 0 })
+	r, err := s.admin.ListKept(s.ctx, &adminv1.ListKeptRequest{Vhost: "/"})
+	s.must(err)
+	for _, k := range r.GetKept() {
+		if k.GetQueue() == name {
+			n += k.GetMessages()
+		}
+	}
+	return n
+}
+
+func TestReturnedAndDiscardedCopiesSkipUndo(t *testing.T) {
 	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
@@ -163,7 +182,97 @@ func TestOnlyADiscardedCopySkipsUndo(t *testing.T) {
 				c := b.state().AnyQueue("/", name)
 				return c != nil && c.ID != kept
 			})
+			b.equal(name+" in undo", b.shelved(name), 0)
 		}
-		b.await("one copy in undo", func(*adminv1.Standby) bool { return fmt.Sprint(b.undoable("/")) == "[returned]" })
+	})
+}
+
+// revertStore restarts the first node with the store of a snapshot. Its cluster does not notice that.
+func (s *site) revertStore(snapshot string) {
+	s.t.Helper()
+	s.must(s.Nodes[0].Stop())
+	dir := filepath.Join(s.Nodes[0].Config.DataDir, "messages")
+	s.must(os.RemoveAll(dir))
+	s.must(os.Rename(filepath.Join(snapshot, "messages"), dir))
+	s.restart()
+}
+
+// pairWithHoles returns a primary whose queue "c" has "consumed" again, has common, and lacks "lost".
+// The standby keeps its copy apart.
+func pairWithHoles(t *testing.T, autoDelete bool, common ...string) (a, b *site) {
+	a, b = startSource(t, 1), startSite(t, 1)
+	a.ok(a.channel().QueueDeclare("c", true, autoDelete, false, false, nil))
+	a.put("c", "consumed")
+	a.put("c", common...)
+	b.follow(a)
+	older := a.snapshot(a.Nodes[0])
+	a.must(a.get("c").Ack(false))
+	b.await("the acknowledgement", func(*adminv1.Standby) bool { return int(b.counts(b.state().AnyQueue("/", "c")).Ready) == len(common) })
+	a.put("c", "lost")
+	b.awaitCopy()
+	a.revertStore(older)
+	b.awaitKept(1)
+	b.await("the barred queue", func(st *adminv1.Standby) bool { return strings.Contains(fmt.Sprint(st.GetLagging()), "hand-back") })
+	return a, b
+}
+
+func TestCopyWithHolesKeepsWhatItsSourceLacks(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	for autoDelete, shelved := range map[bool]int{false: 2, true: 0} {
+		t.Run(fmt.Sprint("auto-delete ", autoDelete), func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				a, b := pairWithHoles(t, autoDelete, "common1", "common2")
+				b.handBack(1)
+				b.equal("messages in undo", b.shelved("c"), shelved)
+				a.expect("c", "consumed", "common1", "common2", "lost")
+			})
+		})
+	}
+}
+
+// damage restarts the first node with a wrong byte in a large message.
+func (s *site) damage(body string) {
+	s.t.Helper()
+	s.must(s.Nodes[0].Stop())
+	files, err := filepath.Glob(filepath.Join(s.Nodes[0].Config.DataDir, "messages", "values", "*.vlog"))
+	s.must(err)
+	for _, file := range files {
+		data, err := os.ReadFile(file)
+		s.must(err)
+		if at := bytes.Index(data, []byte(body)); at >= 0 {
+			data[at]++
+			s.must(os.WriteFile(file, data, 0o600))
+		}
+	}
+	s.restart()
+}
+
+func TestDamageAfterTheComparisonIsHandedBack(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		damaged := noise(0, 256<<10)
+		a, b := pairWithHoles(t, true, damaged, "sound")
+		a.damage(damaged)
+		a.expect("c", "consumed", "sound")
+		b.handBack(2)
+		a.expect("c", damaged, "lost")
+	})
+}
+
+func TestUnsyncedWritesAreHandedBack(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1, func(c *config.Config) { c.Store.Sync = config.SyncOS }), startSite(t, 1)
+		a.declare("c", "classic", nil)
+		a.put("c", "synced")
+		b.follow(a)
+		synced := a.snapshot(a.Nodes[0])
+		a.put("c", "lost")
+		b.awaitCopy()
+		a.revertStore(synced)
+		b.awaitKept(1)
+		b.handBack(1)
+		a.expect("c", "synced", "lost")
 	})
 }

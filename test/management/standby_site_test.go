@@ -55,6 +55,7 @@ func settle() { time.Sleep(100 * time.Millisecond) }
 func startSite(t *testing.T, nodes int, edit ...func(*config.Config)) *site {
 	t.Helper()
 	s := &site{t: t, ctx: t.Context()}
+	edit = append([]func(*config.Config){testcluster.SyncStore}, edit...) // or a standby suspects a loss after each Kill
 	s.Cluster = testcluster.Start(t, nodes, append(edit, func(c *config.Config) {
 		host, _, _ := strings.Cut(c.Cluster.Listen, ":")
 		c.Admin.Listen = net.JoinHostPort(host, "910")
