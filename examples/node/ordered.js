@@ -23,15 +23,16 @@ async function main() {
   const seen = Object.fromEntries(customers.map((customer) => [customer, []]))
   let left = 3 * customers.length
   await channel.prefetch(10)
-  await new Promise((resolve) => {
-    for (let i = 0; i < WORKERS; i++) {
-      channel.consume(`customers.${i}`, (message) => {
-        seen[message.fields.routingKey].push(message.content.toString())
-        channel.ack(message)
-        if (--left === 0) resolve()
-      })
-    }
-  })
+  let finish
+  const finished = new Promise((resolve) => (finish = resolve))
+  for (let i = 0; i < WORKERS; i++) {
+    await channel.consume(`customers.${i}`, (message) => {
+      seen[message.fields.routingKey].push(message.content.toString())
+      channel.ack(message)
+      if (--left === 0) finish()
+    })
+  }
+  await finished
   for (const customer of customers) console.log(`${customer}: ${seen[customer].join(' ')}`)
   await channel.close()
   await connection.close()

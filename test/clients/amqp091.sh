@@ -23,6 +23,12 @@ cp -r "$module/." "$copy"
 chmod -R u+w "$copy" # the module cache is read-only
 cd "$copy"
 
+# The suite expects an idle machine. It gives most answers 200 ms, twice sleeps as long in place of a wait,
+# and looks for a dead letter only ten times without a pause.
+sed -i -E -e '/case <-time\.After\(.*\):$/ { N; /\n\s*(t\.Fatalf|panic)\(/ s/After\([^)]*\)/After(30 * time.Second)/ }' \
+	-e 's/^(\s*(<-time\.After|time\.Sleep))\(200 \* time\.Millisecond\)/\1(3 * time.Second)/' \
+	-e '/spin-get until/,/; i\+\+/ s/for i := 0; i < 10; i\+\+/for begin := time.Now(); time.Since(begin) < 30*time.Second;/' integration_test.go
+
 # The other files hold unit tests of the client.
 tests=$(sed -n 's/^func \(Test[A-Za-z0-9_]*\)(t .*/\1/p' integration_test.go connection_test.go | grep -vx TestMain | paste -sd '|')
 unwanted=$(

@@ -216,9 +216,9 @@ const scenarios = {
   async cancel(connection) {
     const channel = await connection.createChannel();
     const { queue } = await channel.assertQueue("js.cancel", { durable: false });
-    const cancelled = new Promise((resolve) => {
-      channel.consume(queue, (message) => message === null && resolve());
-    });
+    let onCancel;
+    const cancelled = new Promise((resolve) => (onCancel = resolve));
+    await channel.consume(queue, (message) => message === null && onCancel());
     const other = await connection.createChannel();
     await other.deleteQueue(queue);
     await within(cancelled, "basic.cancel");
@@ -256,9 +256,9 @@ const scenarios = {
 
   // Either side ends a connection without heartbeats after two of them have been missed.
   async heartbeat() {
-    const connection = await within(amqp.connect(`${url}?heartbeat=1`), "connect");
+    const connection = await within(amqp.connect(`${url}?heartbeat=3`), "connect");
     const closed = once(connection, "close");
-    const idle = new Promise((resolve) => setTimeout(resolve, 4000, "idle"));
+    const idle = new Promise((resolve) => setTimeout(resolve, 12000, "idle"));
     assert.equal(await Promise.race([closed, idle]), "idle");
     await (await connection.createChannel()).assertQueue("", { exclusive: true });
     await connection.close();

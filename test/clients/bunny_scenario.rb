@@ -214,9 +214,9 @@ SCENARIOS = {
 
   # Either side ends a connection without heartbeats after two of them have been missed.
   heartbeat: lambda do |_|
-    connection = connect(heartbeat: 1, automatically_recover: false)
-    expect(1, connection.heartbeat)
-    sleep 4
+    connection = connect(heartbeat: 3, automatically_recover: false)
+    expect(3, connection.heartbeat)
+    sleep 12
     expect(true, connection.open?)
     connection.create_channel.queue("", exclusive: true)
     connection.close

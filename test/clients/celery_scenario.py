@@ -155,20 +155,20 @@ def scenario_autoscale(processes):
 
 def scenario_countdown(_):
     """Tasks for later stay with the worker, which has to raise its prefetch count to see what comes behind them."""
-    count = 5 * PROCESSES
+    count, delay = 5 * PROCESSES, 12
     begin = time.time()
-    late = [tasks.now.apply_async(countdown=6) for _ in range(count)]
+    late = [tasks.now.apply_async(countdown=delay) for _ in range(count)]
     ids = {result.id for result in late}
     eventually(
         "the worker has all tasks that are for later",
         lambda: {task["request"]["id"] for task in answer(MAIN, "scheduled")} == ids,
     )
-    expect(time.time() - begin < 6, "the worker did not get the tasks before they were due")
+    expect(time.time() - begin < delay, "the worker did not get the tasks before they were due")
     raised = answer(MAIN, "stats")["prefetch_count"]
     expect(raised > count, f"prefetch count {raised} with {count} tasks that wait")
     expect(tasks.add.delay(1, 2).get(timeout=PATIENCE) == 3, "a task behind them")
     times = [result.get(timeout=PATIENCE) for result in late]
-    expect(min(times) >= begin + 6, f"a task ran {min(times) - begin} s after it was sent")
+    expect(min(times) >= begin + delay, f"a task ran {min(times) - begin} s after it was sent")
     eventually("the prefetch count is low again", lambda: answer(MAIN, "stats")["prefetch_count"] < raised)
 
 
@@ -178,8 +178,9 @@ def scenario_retry(_):
 
 def scenario_rate_limit(_):
     order(MAIN, "rate_limit", "celery_tasks.now", "5/s")
+    begin = time.time()  # the first task may start late, which would shorten the time between the tasks
     times = group(tasks.now.s() for _ in range(6))().get(timeout=PATIENCE)
-    expect(max(times) - min(times) > 0.8, f"6 tasks at 5/s took {max(times) - min(times)} s")
+    expect(max(times) - begin > 0.8, f"6 tasks at 5/s took {max(times) - begin} s")
     order(MAIN, "rate_limit", "celery_tasks.now", "0")
 
 
@@ -239,7 +240,7 @@ def scenario_events(processes):
     exchange = Exchange("celeryev", type="topic")
     with app.connection_for_read() as connection:
         channel = connection.default_channel
-        brief = Queue("celeryev.brief", exchange, "#", channel=channel, durable=False, message_ttl=2, expires=3)
+        brief = Queue("celeryev.brief", exchange, "#", channel=channel, durable=False, message_ttl=2, expires=6)
         brief.declare()
         result = tasks.add.delay(2, 3)
         result.get(timeout=PATIENCE)
@@ -255,7 +256,7 @@ def scenario_events(processes):
         eventually("celery events writes that a task was done", seen)
 
         def expired():
-            time.sleep(3.5)  # asking for the queue is a use of it
+            time.sleep(6.5)  # asking for the queue is a use of it
             with connection.channel() as probe:
                 try:
                     probe.queue_declare("celeryev.brief", passive=True)

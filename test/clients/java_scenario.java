@@ -285,13 +285,13 @@ class JavaScenario {
     /** Either side ends a connection without heartbeats after two of them have been missed. */
     static void heartbeat(Connection unused) throws Exception {
         ConnectionFactory lively = factory.clone();
-        lively.setRequestedHeartbeat(1);
+        lively.setRequestedHeartbeat(3);
         lively.setAutomaticRecoveryEnabled(false);
         try (Connection connection = lively.newConnection()) {
-            expect(1, connection.getHeartbeat());
+            expect(3, connection.getHeartbeat());
             CountDownLatch closed = new CountDownLatch(1);
             connection.addShutdownListener(cause -> closed.countDown());
-            expect(false, closed.await(4, TimeUnit.SECONDS));
+            expect(false, closed.await(12, TimeUnit.SECONDS));
             connection.createChannel().queueDeclare();
         }
     }

@@ -338,10 +338,10 @@ static void play_large(amqp_connection_state_t c) {
 /* Either side ends a connection without heartbeats after two of them have been missed. */
 static void play_heartbeat(amqp_connection_state_t unused) {
   (void)unused;
-  amqp_connection_state_t c = dial(1);
-  EXPECT(amqp_get_heartbeat(c) == 1);
+  amqp_connection_state_t c = dial(3);
+  EXPECT(amqp_get_heartbeat(c) == 3);
   amqp_frame_t frame;
-  struct timeval idle = {4, 0};
+  struct timeval idle = {12, 0};
   EXPECT(amqp_simple_wait_frame_noblock(c, &frame, &idle) == AMQP_STATUS_TIMEOUT); /* sends and takes heartbeats meanwhile */
   amqp_bytes_free(declare(c, "", amqp_empty_table));
   amqp_destroy_connection(c);

@@ -252,9 +252,9 @@ $scenarios = [
 
     // Either side ends a connection without heartbeats after two of them have been missed.
     'heartbeat' => function () {
-        $connection = connect(1);
-        expect(1, $connection->getHeartbeat());
-        for ($end = microtime(true) + 4; microtime(true) < $end; usleep(200000)) {
+        $connection = connect(3);
+        expect(3, $connection->getHeartbeat());
+        for ($end = microtime(true) + 12; microtime(true) < $end; usleep(200000)) {
             $connection->checkHeartBeat();
         }
         own($connection->channel());

@@ -300,9 +300,9 @@ def scenario_rpc(connection):
 def scenario_heartbeat(_connection):
     """Either side ends a connection without heartbeats after two of them have been missed."""
     parameters = pika.URLParameters(URL)
-    parameters.heartbeat = 1
+    parameters.heartbeat = 3
     connection = pika.BlockingConnection(parameters)
-    end = time.monotonic() + 4
+    end = time.monotonic() + 12
     while time.monotonic() < end:
         connection.process_data_events(time_limit=0.2)
     connection.channel().queue_declare("", exclusive=True)

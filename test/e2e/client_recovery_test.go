@@ -63,9 +63,7 @@ func TestClientsRecover(t *testing.T) {
 		shift.work(m.name + " is dead")
 		t.Logf("%d of %d workers were connected to %s", len(workers)-len(elsewhere), len(workers), m.name)
 		for _, w := range elsewhere {
-			if !w.has("cancelled " + w.queue(m)) {
-				t.Errorf("%s got no basic.cancel for the queue of %s", w.library, m.name)
-			}
+			testwait.Until(t, w.library+" gets basic.cancel for the queue of "+m.name, func() bool { return w.has("cancelled " + w.queue(m)) })
 		}
 		m.start()
 		g.awaitLinks()
@@ -81,9 +79,7 @@ func TestClientsRecover(t *testing.T) {
 	}
 	shift.work(drained.name + " is drained")
 	for _, w := range workers {
-		if w.isOn(drained) {
-			t.Errorf("%s is still connected to the drained node", w.library)
-		}
+		testwait.Until(t, w.library+" has left the drained node", func() bool { return !w.isOn(drained) })
 		if w.count("cancelled "+w.queue(drained)) != cancelled[w] {
 			t.Errorf("%s got basic.cancel for a queue that has moved", w.library)
 		}

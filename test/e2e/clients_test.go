@@ -68,7 +68,7 @@ func TestCelery(t *testing.T) {
 		missing(t, "%s has no celery (Debian: celery): %v\n%s", python, err, out)
 	}
 	b := startBroker(t)
-	out, err := run(t, 2*time.Minute, nil, python, client(t, "celery_scenario.py"), b.url())
+	out, err := run(t, 3*time.Minute, nil, python, client(t, "celery_scenario.py"), b.url())
 	t.Log(out)
 	if err != nil {
 		t.Error(err)

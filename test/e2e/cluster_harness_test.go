@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // commitTimeout is cluster.commit_timeout of the clusters here: short, since some tests wait for
@@ -231,6 +232,7 @@ func wantRefusal(t *testing.T, what string, err error, code int, parts ...string
 func (m *member) pause() {
 	m.t.Helper()
 	m.proc.Signal(syscall.SIGSTOP)
+	testwait.Until(m.t, "all threads have stopped", m.suspended) // they run until one has taken the signal
 }
 
 func (m *member) resume() {

@@ -25,6 +25,7 @@ func TestClusterGlobalPrefetch(t *testing.T) {
 		home.led(name, nil)
 		got = collect(t, worker, name, name, false, nil)
 		home.publishAll(name, 5)
+		testwait.Until(t, "the worker is busy", func() bool { return i > 0 || got.count() > 0 })
 		if bodies := home.takeAll(name); len(bodies) != 4+i {
 			t.Errorf("basic.get finds %v in %s, want %d messages", bodies, name, 4+i)
 		}

@@ -35,7 +35,7 @@ func TestMoveBacklog(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			g := startGroup(t, 2)
+			g := startGroup(t, 2, withPatience)
 			from, to := g.nodes[0], g.nodes[1]
 			publishBacklog(t, from.broker, test.messages, test.bytes)
 			for _, m := range g.nodes {
@@ -55,6 +55,7 @@ func TestMoveBacklog(t *testing.T) {
 			took := time.Since(begin)
 			u.progress()
 			stop()
+			from.logged(offset, `"queue moved"`)
 			line, _, _ := strings.Cut(from.log(offset)[strings.Index(from.log(offset), `"queue moved"`):], "\n")
 			t.Logf("moved in %s: %s", took.Round(time.Millisecond), line)
 			u.finish()
@@ -75,7 +76,7 @@ func TestMoveBacklog(t *testing.T) {
 // consumers.
 func TestMovedAutoDelete(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3)
+	g := startGroup(t, 3, withPatience)
 	from, to, client := g.nodes[0], g.nodes[1], g.nodes[2]
 	declaring := openChannel(t, from.dial())
 	conn := client.dial()

@@ -5,6 +5,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -31,6 +32,8 @@ type broker struct {
 	proc *testproc.Process
 	dir  string
 	addr string
+	// launched is the offset of the last launch in the log.
+	launched int
 }
 
 // newBroker prepares a broker with an empty data directory on a free port. The process is killed at
@@ -75,6 +78,7 @@ func (b *broker) set(key, value string) {
 // launch starts the process without waiting for its port.
 func (b *broker) launch() {
 	b.t.Helper()
+	b.launched = b.logSize()
 	if err := b.proc.Start(); err != nil {
 		b.t.Fatal(err)
 	}
@@ -87,12 +91,18 @@ func (b *broker) start() time.Duration {
 	return b.awaitUp()
 }
 
-// awaitUp waits until the launched broker accepts connections, and returns how long that took.
+// awaitUp waits until the launched broker has started, and returns how long that took. The AMQP port
+// opens before the other listeners and the admin socket, so only the log shows the end of the start.
 func (b *broker) awaitUp() time.Duration {
 	b.t.Helper()
 	begin := time.Now()
 	if err := b.proc.Listening(b.addr); err != nil {
 		b.t.Fatal(err)
+	}
+	if !slices.Contains(b.proc.Env, "BROKERD_LOG_LEVEL=error") { // that level omits the line
+		if _, err := b.proc.Line(b.launched, "msg=started took="); err != nil {
+			b.t.Fatal(err)
+		}
 	}
 	return time.Since(begin)
 }

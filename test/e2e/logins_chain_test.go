@@ -166,9 +166,10 @@ func TestLoginSecretsStayWithTheirBackend(t *testing.T) {
 	if n := s.saw("/user"); n > 0 {
 		t.Errorf("the service got %d logins", n)
 	}
-	if _, err := b.login("ann", "wrong-secret"); err == nil || !strings.Contains(b.log(0), "answers deny; internal: unknown user") {
-		t.Errorf("got %v, want a refusal with both causes in the log", err)
+	if _, err := b.login("ann", "wrong-secret"); err == nil {
+		t.Error("a wrong password is accepted")
 	}
+	b.logged(0, "answers deny; internal: unknown user")
 	b.prints("brokerctl doctor || true", "127.0.0.1/32")
 	if _, text := b.api("", "", "GET", "metrics", ""); !strings.Contains(text, `brokerd_auth_refused_total{backend="http"} 1`) ||
 		strings.Contains(text, "brokerd_logins_throttled_total 0") {

@@ -28,7 +28,7 @@ func renewalToken(p *testtoken.Provider, queues string, expires time.Time) strin
 }
 
 // soonExpiring leaves a slow machine time to present the token.
-func soonExpiring() time.Time { return time.Now().Add(4 * time.Second).Truncate(time.Second) }
+func soonExpiring() time.Time { return time.Now().Add(8 * time.Second).Truncate(time.Second) }
 
 // TestLoginRenewal renews a token with one that may read less, and then with one that expires.
 func TestLoginRenewal(t *testing.T) {
@@ -72,7 +72,8 @@ func TestLoginRenewal(t *testing.T) {
 		prepared(0, reader.Do(ws.SASLAuthenticate, "PLAIN", []byte("\x00\x00"+token)))
 	}
 	renew(renewalToken(p, "kept", later))
-	if len(cancelled) != 1 || <-cancelled != "lost" || declare(t, own, "lost").Consumers != 0 || declare(t, own, "kept").Consumers != 1 {
+	testwait.Until(t, "the queue lost has no consumers", func() bool { return len(cancelled) > 0 && declare(t, own, "lost").Consumers == 0 })
+	if len(cancelled) != 1 || <-cancelled != "lost" || declare(t, own, "kept").Consumers != 1 {
 		t.Error("exactly the consumers of the queue lost should be cancelled")
 	}
 	if _, err := receiver.Receive(ctx, nil); !strings.Contains(fmt.Sprint(err), "unauthorized-access") {

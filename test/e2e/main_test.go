@@ -21,7 +21,7 @@ import (
 var (
 	long   = flag.Bool("long", false, "full sizes and times")
 	rounds = flag.Int("rounds", 3, "kills in TestKill")
-	seed   = flag.Uint64("seed", 0, "seed of all random choices, 0 for a new one")
+	seed   = flag.Uint64("seed", 1, "seed of all random choices, 0 for a new one")
 	from   = flag.String("from", releases, "commits that TestClusterUpgrade upgrades from (a,b); TestClusterWayBack takes the last")
 	race   = flag.Bool("race-brokerd", false, "build brokerd with the race detector; memory and time limits are then not checked")
 

@@ -70,6 +70,19 @@ func (b *broker) cpu() time.Duration {
 	return time.Duration(ticks) * (time.Second / 100)
 }
 
+// suspended reports whether a signal has stopped each thread of the process.
+func (b *broker) suspended() bool {
+	dir := fmt.Sprintf("/proc/%d/task", b.proc.PID())
+	threads, _ := os.ReadDir(dir) // a process that is gone has none
+	for _, thread := range threads {
+		status, err := os.ReadFile(filepath.Join(dir, thread.Name(), "status"))
+		if err != nil || !bytes.Contains(status, []byte("State:\tT")) {
+			return false
+		}
+	}
+	return true
+}
+
 // checkPeak fails the test when the process has ever had more than limit bytes resident.
 func (b *broker) checkPeak(limit int64) {
 	b.t.Helper()

@@ -189,6 +189,9 @@ func TestShovelMoves(t *testing.T) {
 	publish()
 	testwait.Until(t, "the other messages", func() bool { return got.count() >= others })
 	former.resume()
+	// The repeats of its window may come after the originals, but they precede later messages.
+	testwait.Until(t, "its consumer is gone", func() bool { return declare(t, ch, "from").Consumers == 1 })
+	publish()
 	before := got.awaitShovelled(t, publisher.sent)
 	g.awaitLinks()
 
