@@ -23,6 +23,7 @@ import (
 	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -71,7 +72,7 @@ type namesakes [2]*Node
 func startNamesakes(t *testing.T) (c namesakes) {
 	var join []string
 	for i, name := range []string{"a", "b"} {
-		c[i] = testnode.Run(t, Start, testnode.Config(t.TempDir(), func(cfg *config.Config) {
+		c[i] = testnode.Run(t, Start, testnode.Config(t.TempDir(), testcluster.Patient, func(cfg *config.Config) {
 			cfg.Node.Name, cfg.Cluster.Join, cfg.Auth.SharedNames = name, join, true
 			cfg.Admin.Listen, cfg.HTTP.Listen = "127.0.0.1:0", "127.0.0.1:0"
 		}))

@@ -10,6 +10,7 @@ import (
 
 	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -31,10 +32,10 @@ func TestLogExchange(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	testmust.Succeed(t, os.WriteFile(file, []byte(logDefinitions), 0o600))
-	a := testnode.Run(t, Start, testnode.Config(t.TempDir(), func(c *config.Config) {
+	a := testnode.Run(t, Start, testnode.Config(t.TempDir(), testcluster.Patient, func(c *config.Config) {
 		c.Node.Name, c.Log.Exchange, c.Definitions.Load = "a", "warn", file
 	}))
-	b := testnode.Run(t, Start, testnode.Config(t.TempDir(), func(c *config.Config) {
+	b := testnode.Run(t, Start, testnode.Config(t.TempDir(), testcluster.Patient, func(c *config.Config) {
 		c.Node.Name, c.Log.Exchange = "b", "warn"
 		c.Cluster.Join = []string{a.Broker().State().Node(a.Broker().NodeID()).Address}
 	}))

@@ -34,7 +34,7 @@ func (s *nodeSpec) start() (*target, error) {
 		}
 		s.dir = dir
 	}
-	cfg := testnode.Config(s.dir, s.configure)
+	cfg := testnode.Config(s.dir, testcluster.Patient, s.configure)
 	n, err := testnode.Open(node.Start, cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err

@@ -189,9 +189,9 @@ func TestWaiting(t *testing.T) {
 }
 
 // TestOwnNodes plays the cases that need a node with settings of their own, with quorum queues as
-// well.
+// well. The cases of the memory alarm run alone, because they measure, fill and collect the memory
+// of the whole process.
 func TestOwnNodes(t *testing.T) {
-	t.Parallel()
 	if subject.broker == nil {
 		t.Skip("needs nodes in this process")
 	}
@@ -203,7 +203,9 @@ func TestOwnNodes(t *testing.T) {
 	}
 	for spec, cases := range byNode {
 		t.Run(spec.name, func(t *testing.T) {
-			t.Parallel()
+			if spec != roomy && spec != desperate {
+				t.Parallel()
+			}
 			if spec == roomy {
 				testwait.Long(t)
 			}
@@ -255,6 +257,7 @@ func judgeAt(t *testing.T, c *conformanceCase, at *target, known map[string]stri
 // clean ends the connections of a case and deletes what it declared.
 func (r *run) clean() {
 	for _, c := range r.clients {
+		c.patience = long // a case that is known to differ may have left a request under way
 		c.close()
 	}
 	clear(r.clients)

@@ -36,7 +36,7 @@ func startAMQP10(t *testing.T, edit ...func(*config.Config)) amqp10Site {
 }
 
 func amqp10SiteAt(t *testing.T, n *testcluster.Node) amqp10Site {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*testwait.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*testwait.Patience) // for all the cases of a test
 	t.Cleanup(cancel)
 	return amqp10Site{t, n.Node(), ctx, n}
 }
@@ -52,7 +52,7 @@ func (s amqp10Site) restarted() amqp10Site {
 
 // startAMQP10Cluster returns the nodes a, b and c.
 func startAMQP10Cluster(t *testing.T) (all []amqp10Site) {
-	c := testcluster.Start(t, 0)
+	c := testcluster.Start(t, 0, testcluster.Patient)
 	for _, name := range []string{"a", "b", "c"} {
 		all = append(all, amqp10SiteAt(t, must(c.Add(func(c *config.Config) { c.Node.Name = name }))))
 	}

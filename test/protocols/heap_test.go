@@ -38,7 +38,7 @@ func newHeapRig(t *testing.T, edit ...func(*config.Config)) *heapRig {
 		c.Memory.Limit = 4 << 30
 		c.Machine.ShortLogs.Cache = 16 << 10 // it has a fixed size, and must be full before a measurement
 	}
-	n := testcluster.Start(t, 1, append([]func(*config.Config){roomy}, edit...)...).Nodes[0]
+	n := testcluster.Start(t, 1, append([]func(*config.Config){roomy, testcluster.Patient}, edit...)...).Nodes[0]
 	access, err := n.Broker().Act(t.Context(), nil, "/")
 	testmust.Succeed(t, err)
 	r := &heapRig{T: t, node: n, broker: n.Broker(), access: access}

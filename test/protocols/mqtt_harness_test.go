@@ -39,7 +39,7 @@ func (s mqttSite) restarted() mqttSite {
 
 // startMQTTCluster returns the nodes a, b and c.
 func startMQTTCluster(t *testing.T, edit ...func(*config.Config)) (all []mqttSite) {
-	c := testcluster.Start(t, 0, edit...)
+	c := testcluster.Start(t, 0, append(edit, testcluster.Patient)...)
 	for _, name := range []string{"a", "b", "c"} {
 		all = append(all, mqttSiteAt(t, must(c.Add(func(c *config.Config) { c.Node.Name = name }))))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	_ "github.com/brokerd/brokerd/test/kit/testcheap"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/teststomp"
@@ -24,7 +25,7 @@ type server struct {
 
 func startSTOMP(t *testing.T, edit ...func(*config.Config)) server {
 	t.Parallel()
-	c, free := testnode.Config(t.TempDir(), edit...), []string{"127.0.0.1:0"}
+	c, free := testnode.Config(t.TempDir(), append(edit, testcluster.Patient)...), []string{"127.0.0.1:0"}
 	c.STOMP.Listen, c.WebSTOMP.Listen = free, free
 	return server{testnode.Run(t, node.Start, c), t}
 }

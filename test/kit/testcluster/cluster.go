@@ -68,14 +68,27 @@ func Start(t testing.TB, nodes int, edit ...func(*config.Config)) *Cluster {
 }
 
 // StartOne starts a cluster of one node that has the default name, no secret, and listeners only
-// for AMQP and other nodes. The edits may add more, or let it join another such node.
+// for AMQP and other nodes. It is Patient. The edits may add more, or let it join another such node.
 func StartOne(t testing.TB, edit ...func(*config.Config)) *Node {
 	t.Helper()
 	plain := func(c *config.Config) {
 		c.Node.Name, c.Cluster.Secret = config.Default().Node.Name, ""
 		c.HTTP.Listen, c.MQTT.Listen, c.STOMP.Listen, c.Stream.Listen = "", nil, nil, nil
 	}
-	return Start(t, 1, append([]func(*config.Config){plain}, edit...)...).Nodes[0]
+	return Start(t, 1, append([]func(*config.Config){plain, Patient}, edit...)...).Nodes[0]
+}
+
+// Patient is an edit that keeps a node on real time from taking a busy machine for a fault. It does
+// nothing inside Run.
+func Patient(c *config.Config) {
+	if memnet.Current() != nil {
+		return
+	}
+	c.AMQP.HandshakeTimeout = testwait.Patience
+	c.Store.StallTimeout = testwait.Patience
+	c.Cluster.CommitTimeout = testwait.Patience
+	c.Cluster.SlowMargin = testwait.Patience
+	c.Cluster.FailureTimeout = 5 * time.Second // the most that is allowed
 }
 
 func (c *Cluster) close() {

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // OpenBroker starts a broker of one node with its data in dir, and neither listeners nor a network.
@@ -21,7 +22,7 @@ func OpenBroker(dir string, log *slog.Logger, adjust ...func(*cluster.Options)) 
 	}
 	o := cluster.Options{
 		NodeID: "n1", ClusterName: "test", Store: st, LoopbackUsers: []string{"guest"}, Logger: log, Machine: testdir.Machine,
-		Meta: meta.Options{Dir: filepath.Join(dir, "meta"), Bootstrap: true},
+		Meta: meta.Options{Dir: filepath.Join(dir, "meta"), Bootstrap: true}, CommitTimeout: testwait.Patience,
 	}
 	for _, f := range adjust {
 		f(&o)
