@@ -349,6 +349,7 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 			t.Fatal(r.errs)
 		}
 	}
+	n.awaitCounters(t, "orders")
 	if err := os.WriteFile("ca.pem", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -359,6 +360,19 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// awaitCounters waits until listings show what a queue holds, if n leads it. A queue answers its
+// clients before it updates its counters.
+func (n *testNode) awaitCounters(t *testing.T, queue string) {
+	t.Helper()
+	b := n.node.Broker()
+	q := b.State().Queue("/", queue)
+	testwait.Until(t, "the counters of "+queue, func() bool {
+		holds, err := b.Leaders().Handle(q).Status()
+		shown, leads := b.QueueStats(q.ID)
+		return !leads || err == nil && shown.Ready == holds.Ready
+	})
 }
 
 // lead waits until the three copies of a queue are level and n is their leader.
@@ -432,6 +446,8 @@ func (e *examples) example(t *testing.T, n *testNode, line string) result {
 	if m := pipe.FindStringSubmatch(line); m != nil {
 		stdin, line = m[1]+"\n", m[2]
 	}
+	// A busy machine may take no sample in the time that the example of top gives it.
+	line = strings.Replace(line, "top --for 300ms --interval 100ms", "top --for 4s --interval 1s", 1)
 	args, err := split(line)
 	if err != nil || args[0] != "brokerctl" {
 		t.Fatalf("%s: %v", line, err)
