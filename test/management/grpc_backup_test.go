@@ -19,63 +19,65 @@ import (
 // meanwhile.
 func TestRestoreSlowly(t *testing.T) {
 	testwait.Long(t)
-	r := start(t)
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	_, ch := r.amqp()
-	var b block.Block
-	b.Append(&block.Record{Body: []byte("body")})
-	message := block.AppendStored(nil, block.Header{Count: 1}, b.Records)
-	queues := adminv1.NewQueueServiceClient(r.local)
-	for _, deleted := range []bool{true, false} {
-		_, err := ch.QueueDeclare("q", false, false, false, false, amqp.Table{"x-expires": 1000})
-		must(t, err)
-		stream, err := adminv1.NewBackupServiceClient(r.local).RestoreQueue(ctx)
-		must(t, err)
-		must(t, stream.Send(&adminv1.RestoreQueueRequest{Vhost: "/", Name: "q", Blocks: message}))
-		testwait.Until(t, "the first message is there", func() bool {
-			q, err := queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: "q"})
+	simulate(t, func(t *testing.T) {
+		s := startSite(t, 1)
+		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		defer cancel()
+		ch := s.channel()
+		var b block.Block
+		b.Append(&block.Record{Body: []byte("body")})
+		message := block.AppendStored(nil, block.Header{Count: 1}, b.Records)
+		queues := adminv1.NewQueueServiceClient(s.admin)
+		for _, deleted := range []bool{true, false} {
+			_, err := ch.QueueDeclare("q", false, false, false, false, amqp.Table{"x-expires": 1000})
 			must(t, err)
-			return q.GetQueue().GetMessagesReady() == 1
-		})
-		if deleted {
-			_, err := ch.QueueDelete("q", false, false, false)
+			stream, err := adminv1.NewBackupServiceClient(s.admin).RestoreQueue(ctx)
 			must(t, err)
-		} else {
-			_, err := ch.QueueDeclare("unused", false, false, false, false, amqp.Table{"x-expires": 1000})
-			must(t, err)
-			testwait.Until(t, "a queue that is not filled expires", func() bool {
-				_, err := queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: "unused"})
-				return status.Code(err) == codes.NotFound
+			must(t, stream.Send(&adminv1.RestoreQueueRequest{Vhost: "/", Name: "q", Blocks: message}))
+			testwait.Until(t, "the first message is there", func() bool {
+				q, err := queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: "q"})
+				must(t, err)
+				return q.GetQueue().GetMessagesReady() == 1
 			})
-		}
-		must(t, stream.Send(&adminv1.RestoreQueueRequest{Blocks: message}))
-		answer, err := stream.CloseAndRecv()
-		if deleted {
-			wantCode(t, err, codes.NotFound)
-			continue
-		}
-		if err != nil || answer.GetMessages() != 2 {
-			t.Errorf("%v, %v", answer, err)
-		}
-	}
-	logs, err := adminv1.NewWatchServiceClient(r.local).WatchLogs(ctx, &adminv1.WatchLogsRequest{Tail: 1000, NoFollow: true})
-	must(t, err)
-	named := 0
-	for {
-		line, err := logs.Recv()
-		if err != nil {
-			break
-		}
-		for _, a := range line.GetAttributes() {
-			if a.GetKey() == "request" && strings.Contains(line.String(), "RestoreQueue") && strings.Contains(a.GetValue(), `"q"`) {
-				named++
+			if deleted {
+				_, err := ch.QueueDelete("q", false, false, false)
+				must(t, err)
+			} else {
+				_, err := ch.QueueDeclare("unused", false, false, false, false, amqp.Table{"x-expires": 1000})
+				must(t, err)
+				testwait.Until(t, "a queue that is not filled expires", func() bool {
+					_, err := queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: "unused"})
+					return status.Code(err) == codes.NotFound
+				})
+			}
+			must(t, stream.Send(&adminv1.RestoreQueueRequest{Blocks: message}))
+			answer, err := stream.CloseAndRecv()
+			if deleted {
+				wantCode(t, err, codes.NotFound)
+				continue
+			}
+			if err != nil || answer.GetMessages() != 2 {
+				t.Errorf("%v, %v", answer, err)
 			}
 		}
-	}
-	if named != 2 {
-		t.Errorf("%d lines of the log say which queue was filled, want 2", named)
-	}
+		logs, err := adminv1.NewWatchServiceClient(s.admin).WatchLogs(ctx, &adminv1.WatchLogsRequest{Tail: 1000, NoFollow: true})
+		must(t, err)
+		named := 0
+		for {
+			line, err := logs.Recv()
+			if err != nil {
+				break
+			}
+			for _, a := range line.GetAttributes() {
+				if a.GetKey() == "request" && strings.Contains(line.String(), "RestoreQueue") && strings.Contains(a.GetValue(), `"q"`) {
+					named++
+				}
+			}
+		}
+		if named != 2 {
+			t.Errorf("%d lines of the log say which queue was filled, want 2", named)
+		}
+	})
 }
 
 // TestSaveAgain saves queues twice, the second time from where the first ended: only what one node

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -69,7 +68,7 @@ func TestWatchRates(t *testing.T) {
 func TestWatchLogs(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 	defer cancel()
 	w := adminv1.NewWatchServiceClient(r.local)
 	past, err := w.WatchLogs(ctx, &adminv1.WatchLogsRequest{Tail: 1000, NoFollow: true})
@@ -90,21 +89,27 @@ func TestWatchLogs(t *testing.T) {
 	must(t, err)
 	_, err = adminv1.NewQueueServiceClient(r.local).DeclareQueue(ctx, &adminv1.DeclareQueueRequest{Queue: &adminv1.Queue{Vhost: "/", Name: "q"}})
 	must(t, err)
-	m, err := stream.Recv()
-	must(t, err)
+	nextChange := func() *adminv1.WatchLogsResponse { // the node may log other things meanwhile
+		for {
+			m, err := stream.Recv()
+			must(t, err)
+			if m.GetMessage() == "admin change" {
+				return m
+			}
+		}
+	}
+	m := nextChange()
 	got := map[string]string{}
 	for _, a := range m.GetAttributes() {
 		got[a.GetKey()] = a.GetValue()
 	}
-	if m.GetMessage() != "admin change" || got["user"] != "local administrator" || got["address"] != "admin.sock" ||
+	if got["user"] != "local administrator" || got["address"] != "admin.sock" ||
 		got["method"] != "/brokerd.admin.v1.QueueService/DeclareQueue" {
 		t.Errorf("line: %v", m)
 	}
 	_, err = adminv1.NewUserServiceClient(r.local).PutUser(ctx, &adminv1.PutUserRequest{Name: "u", Secret: &adminv1.Secret{Secret: &adminv1.Secret_Password{Password: "hush"}}})
 	must(t, err)
-	m, err = stream.Recv()
-	must(t, err)
-	for _, a := range m.GetAttributes() {
+	for _, a := range nextChange().GetAttributes() {
 		if a.GetKey() == "request" && a.GetValue() != `{"name":"u"}` {
 			t.Errorf("a secret in the log: %v", a)
 		}
@@ -116,7 +121,7 @@ func TestWatchLogs(t *testing.T) {
 func TestSlowReaderIsCutOff(t *testing.T) {
 	testwait.Long(t)
 	r := start(t)
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*testwait.Patience) // for thousands of calls
 	defer cancel()
 	stream, err := adminv1.NewWatchServiceClient(r.local).WatchLogs(ctx, &adminv1.WatchLogsRequest{})
 	must(t, err)

@@ -104,6 +104,9 @@ type step struct {
 func (r *httpRig) expect(steps ...step) {
 	r.t.Helper()
 	for _, s := range steps {
+		if memnet.Current() != nil {
+			settle() // a queue answers before it updates its counters
+		}
 		if a := r.ask("", s.method, s.path, s.body); a.status != s.status || !strings.Contains(a.body, s.want) {
 			r.t.Errorf("%s %s %s: %d %s, want %d %s", s.method, s.path, s.body, a.status, a.body, s.status, s.want)
 		}
@@ -114,7 +117,6 @@ const notFound = `{"error":"Object Not Found","reason":"Not Found"}`
 
 func TestObjects(t *testing.T) {
 	t.Parallel()
-	r := startHTTP(t)
 	for name, steps := range map[string][]step{
 		"vhosts": {
 			{"PUT", "/api/vhosts/a%2Fb", `{"description": "d", "tags": "one,two"}`, 201, ""},
@@ -254,9 +256,7 @@ func TestObjects(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sub := *r
-			sub.t = t
-			sub.expect(steps...)
+			simulate(t, func(t *testing.T) { startHTTP(t).expect(steps...) })
 		})
 	}
 }

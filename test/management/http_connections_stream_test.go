@@ -33,14 +33,14 @@ func TestStreamProtocolClients(t *testing.T) {
 			t.Errorf("%s shows another user %s", path, a.body)
 		}
 	}
+	r.shows(one+"/publishers", `"publisher_id":7,"reference":"ref","published":3,"confirmed":3,"errored":0`)
+	r.shows("/api/stream/consumers/%2F", `"offset_lag":3,"properties":{"name":"billing"}`) // an answer leaves out a lag that comes late
 	r.expect(
 		step{"GET", "/api/connections", "", 200, `"protocol":"stream"`},
 		step{"GET", "/api/health/checks/protocol-listener/stream", "", 200, "ok"},
 		step{"GET", one, "", 200, `"connection_name":"shop"`},
 		step{"GET", one + "0/publishers", "", 404, ""},
-		step{"GET", one + "/publishers", "", 200, `"publisher_id":7,"reference":"ref","published":3,"confirmed":3,"errored":0`},
 		step{"GET", "/api/stream/publishers/%2F/t", "", 200, "[]"},
-		step{"GET", "/api/stream/consumers/%2F", "", 200, `"offset_lag":3,"properties":{"name":"billing"}`},
 		step{"DELETE", one, "", 204, ""},
 	)
 	testwait.Closed(t, "the connection", c.Done())

@@ -240,16 +240,17 @@ func TestContentsOfAQuorumQueue(t *testing.T) {
 
 func TestResetLoginsOfAnotherNode(t *testing.T) {
 	testwait.Long(t)
-	t.Parallel()
-	nodes := pair(t)
-	nodes[1].ask("stranger", "GET", "/api/whoami", "")
-	nodes[0].expect(
-		step{"GET", "/api/auth/attempts/two", "", 200, `"auth_attempts_failed":1`},
-		step{"DELETE", "/api/auth/attempts/three", "", 404, ""},
-		step{"DELETE", "/api/auth/attempts/two", "", 204, ""},
-		step{"GET", "/api/auth/attempts/two", "", 200, `"http","auth_attempts":0,`},
-	)
-	nodes[1].shows("/metrics", `rabbitmq_auth_attempts_failed_total{protocol="http"} 1`)
+	simulate(t, func(t *testing.T) {
+		nodes := pair(t)
+		nodes[1].ask("stranger", "GET", "/api/whoami", "")
+		nodes[0].expect(
+			step{"GET", "/api/auth/attempts/two", "", 200, `"auth_attempts_failed":1`},
+			step{"DELETE", "/api/auth/attempts/three", "", 404, ""},
+			step{"DELETE", "/api/auth/attempts/two", "", 204, ""},
+			step{"GET", "/api/auth/attempts/two", "", 200, `"http","auth_attempts":0,`},
+		)
+		nodes[1].shows("/metrics", `rabbitmq_auth_attempts_failed_total{protocol="http"} 1`)
+	})
 }
 
 func TestImportWarnsOfClassicDefault(t *testing.T) {

@@ -5,26 +5,30 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestCleanSessionsAcrossNodes(t *testing.T) {
 	testwait.Long(t)
 	t.Parallel()
-	nodes := startMQTTCluster(t)
 	for _, step := range []struct {
 		name string
 		run  func(a, b, c mqttSite)
 	}{{"no Raft entry", cleanWritesNothing}, {"no subscriber", cleanAnswersTruly}, {"from AMQP", cleanHearsAMQP}} {
 		t.Run(step.name, func(t *testing.T) {
-			a, b, c := nodes[0], nodes[1], nodes[2]
-			a.T, b.T, c.T = t, t, t
-			step.run(a, b, c)
+			testcluster.Run(t, func(t *testing.T) {
+				nodes := startMQTTCluster(t)
+				time.Sleep(5 * time.Second) // for the entries that the start causes
+				step.run(nodes[0], nodes[1], nodes[2])
+			})
 		})
 	}
 }
@@ -58,7 +62,7 @@ func cleanAnswersTruly(a, b, _ mqttSite) {
 }
 
 func dialForClean(s mqttSite) *amqp.Channel {
-	conn := must(amqp.Dial("amqp://guest:guest@" + s.ProtocolAddrs("amqp", false)[0]))
+	conn := must(memnet.DialAMQP("amqp://guest:guest@"+s.ProtocolAddrs("amqp", false)[0], amqp.Config{}))
 	s.Cleanup(func() { _ = conn.Close() })
 	return must(conn.Channel())
 }

@@ -52,18 +52,21 @@ func TestRetainedLimit(t *testing.T) {
 
 func TestReadingRetainedCostsNoRaftEntry(t *testing.T) {
 	t.Parallel()
-	s := startMQTT(t)
-	s.dial("p").publish(retained("a/b", "x", 1))
-	indexes := func() []uint64 {
-		state := s.Broker().State()
-		group, _ := s.Broker().Leaders().Replicas().Standing(state.AnyQueue("/", meta.MQTTStore).Group)
-		return []uint64{state.Index(), group.Last}
-	}
-	before := indexes()
-	for i := range 50 {
-		s.dial(fmt.Sprint(i)).subscribe(1, "a/#").take("a/b", "x", 1)
-	}
-	s.equal("indexes", indexes(), before)
+	testcluster.Run(t, func(t *testing.T) {
+		s := startMQTT(t)
+		s.dial("p").publish(retained("a/b", "x", 1))
+		indexes := func() []uint64 {
+			state := s.Broker().State()
+			group, _ := s.Broker().Leaders().Replicas().Standing(state.AnyQueue("/", meta.MQTTStore).Group)
+			return []uint64{state.Index(), group.Last}
+		}
+		time.Sleep(5 * time.Second) // for the entries that the start and the publish cause
+		before := indexes()
+		for i := range 50 {
+			s.dial(fmt.Sprint(i)).subscribe(1, "a/#").take("a/b", "x", 1)
+		}
+		s.equal("indexes", indexes(), before)
+	})
 }
 
 // A subscriber that is too late for a message must find it in the store.

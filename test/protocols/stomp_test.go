@@ -13,6 +13,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/teststomp"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -44,11 +46,18 @@ func TestSettings(t *testing.T) {
 
 // A silent client gets heart-beats until it is dropped.
 func TestSTOMPHeartbeats(t *testing.T) {
-	c := startSTOMP(t).dial().send("CONNECT|accept-version:1.2|heart-beat:1000,1000")
-	c.ok(c.SetReadDeadline(time.Now().Add(testwait.Patience)))
-	if b, err := io.ReadAll(c); err != nil || !strings.Contains(string(b), "\x00\n\n") {
-		t.Errorf("%q, %v; want heart-beats and the end", b, err)
-	}
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.Start(t, 1).Nodes[0]
+		nc := must(memnet.Dial("tcp", n.STOMP()))
+		defer nc.Close()
+		c := stompClient{server{n.Node(), t}, teststomp.New(nc)}
+		c.send("CONNECT|accept-version:1.2|heart-beat:1000,1000")
+		c.ok(c.SetReadDeadline(time.Now().Add(testwait.Patience)))
+		if b, err := io.ReadAll(c); err != nil || !strings.Contains(string(b), "\x00\n\n") {
+			t.Errorf("%q, %v; want heart-beats and the end", b, err)
+		}
+	})
 }
 
 func TestErrors(t *testing.T) {
