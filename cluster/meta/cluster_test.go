@@ -28,6 +28,14 @@ type testT interface {
 	Fatalf(string, ...any)
 }
 
+// onFakeTime runs a test in which a busy machine must cause no election.
+func onFakeTime(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // calls to stopped members end by their timeout
+		test(t)
+	})
+}
+
 // network connects members in this process, for Raft and for Forward, and can be cut.
 type network struct {
 	t    testT
@@ -274,46 +282,47 @@ func (n *network) same() {
 
 func TestProposeOnAnyMember(t *testing.T) {
 	t.Parallel()
-	net := newCluster(t, 3)
-	var wg sync.WaitGroup
-	for _, g := range net.running() {
-		for i := range 60 {
-			wg.Go(func() {
-				name := fmt.Sprint(g.opts.NodeID, "-", i)
-				r, err := g.Propose(context.Background(), queue(name))
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				s := g.State()
-				if q := s.Queue("/", name); q == nil || r.Queue == nil || q.ID != r.Queue.ID || !r.Created || s.Index() < r.Index {
-					t.Errorf("%s: result %+v, state has %+v", name, r, q)
-				}
-				// Errors survive forwarding, and redeclarations return the queue.
-				_, err = g.Propose(context.Background(), DeleteExchange{VHost: "/", Name: name})
-				var named *NameError
-				if !errors.Is(err, ErrNoExchange) || !errors.As(err, &named) || named.Name != name || named.VHost != "/" {
-					t.Errorf("%s: %v", name, err)
-				}
-				again := queue(name)
-				again.Queue.AutoDelete = true
-				if r, err := g.Propose(context.Background(), again); err != nil || r.Created || r.Queue.AutoDelete {
-					t.Errorf("%s: %+v, %v", name, r.Queue, err)
-				}
-			})
+	onFakeTime(t, func(t *testing.T) {
+		net := newCluster(t, 3)
+		var wg sync.WaitGroup
+		for _, g := range net.running() {
+			for i := range 60 {
+				wg.Go(func() {
+					name := fmt.Sprint(g.opts.NodeID, "-", i)
+					r, err := g.Propose(context.Background(), queue(name))
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					s := g.State()
+					if q := s.Queue("/", name); q == nil || r.Queue == nil || q.ID != r.Queue.ID || !r.Created || s.Index() < r.Index {
+						t.Errorf("%s: result %+v, state has %+v", name, r, q)
+					}
+					// Errors survive forwarding, and redeclarations return the queue.
+					_, err = g.Propose(context.Background(), DeleteExchange{VHost: "/", Name: name})
+					var named *NameError
+					if !errors.Is(err, ErrNoExchange) || !errors.As(err, &named) || named.Name != name || named.VHost != "/" {
+						t.Errorf("%s: %v", name, err)
+					}
+					again := queue(name)
+					again.Queue.AutoDelete = true
+					if r, err := g.Propose(context.Background(), again); err != nil || r.Created || r.Queue.AutoDelete {
+						t.Errorf("%s: %+v, %v", name, r.Queue, err)
+					}
+				})
+			}
 		}
-	}
-	wg.Wait()
-	net.same()
-	if s := net.leader().State(); s.NumQueues() != 180 || s.QueuesLedBy("n1") != 180 || len(s.ClusterID()) != 32 {
-		t.Errorf("%d queues, %d led by n1, cluster id %q", s.NumQueues(), s.QueuesLedBy("n1"), s.ClusterID())
-	}
+		wg.Wait()
+		net.same()
+		if s := net.leader().State(); s.NumQueues() != 180 || s.QueuesLedBy("n1") != 180 || len(s.ClusterID()) != 32 {
+			t.Errorf("%d queues, %d led by n1, cluster id %q", s.NumQueues(), s.QueuesLedBy("n1"), s.ClusterID())
+		}
+	})
 }
 
-// It runs on fake time, so that a busy machine causes no election.
 func TestReadIndexSeesWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, readsSeeWhatWasAcknowledged)
+	onFakeTime(t, readsSeeWhatWasAcknowledged)
 }
 
 func readsSeeWhatWasAcknowledged(t *testing.T) {
@@ -343,191 +352,202 @@ func readsSeeWhatWasAcknowledged(t *testing.T) {
 // and the member that asks are late.
 func TestReadIndexSeesWhatWasApplied(t *testing.T) {
 	t.Parallel()
-	net := newNetwork(t, t.TempDir())
-	t.Cleanup(net.close)
-	var first atomic.Pointer[Group]
-	release := make(chan struct{})
-	net.opts = func(o *Options) {
-		id := o.NodeID
-		o.OnApply = func(_, s *State, _ []Change) {
-			if s.Queue("/", "late") != nil && first.Load().opts.NodeID != id {
-				<-release
+	onFakeTime(t, func(t *testing.T) {
+		net := newNetwork(t, t.TempDir())
+		t.Cleanup(net.close)
+		var first atomic.Pointer[Group]
+		release := make(chan struct{})
+		net.opts = func(o *Options) {
+			id := o.NodeID
+			o.OnApply = func(_, s *State, _ []Change) {
+				if s.Queue("/", "late") != nil && first.Load().opts.NodeID != id {
+					<-release
+				}
 			}
 		}
-	}
-	for _, id := range ids(3) {
-		net.start(id, ids(3))
-	}
-	lead := net.leader()
-	followers := slices.DeleteFunc(net.running(), func(g *Group) bool { return g == lead })
-	first.Store(followers[0])
-	var proposer sync.WaitGroup
-	defer proposer.Wait()
-	proposer.Go(func() { propose(t, lead, queue("late")) })
-	late := sync.OnceFunc(func() { close(release) })
-	defer late()
-	testwait.Until(t, "the change on "+followers[0].opts.NodeID, func() bool { return followers[0].State().Queue("/", "late") != nil })
+		for _, id := range ids(3) {
+			net.start(id, ids(3))
+		}
+		lead := net.leader()
+		followers := slices.DeleteFunc(net.running(), func(g *Group) bool { return g == lead })
+		first.Store(followers[0])
+		var proposer sync.WaitGroup
+		defer proposer.Wait()
+		proposer.Go(func() { propose(t, lead, queue("late")) })
+		late := sync.OnceFunc(func() { close(release) })
+		defer late()
+		testwait.Until(t, "the change on "+followers[0].opts.NodeID, func() bool { return followers[0].State().Queue("/", "late") != nil })
 
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	if err := followers[1].ReadIndex(ctx); !errors.Is(err, ErrTimeout) {
-		t.Errorf("read before the change is applied: %v, want %v", err, ErrTimeout)
-	}
-	late()
-	if err := followers[1].ReadIndex(t.Context()); err != nil || followers[1].State().Queue("/", "late") == nil {
-		t.Errorf("read afterwards: %v, queue %v", err, followers[1].State().Queue("/", "late"))
-	}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if err := followers[1].ReadIndex(ctx); !errors.Is(err, ErrTimeout) {
+			t.Errorf("read before the change is applied: %v, want %v", err, ErrTimeout)
+		}
+		late()
+		if err := followers[1].ReadIndex(t.Context()); err != nil || followers[1].State().Queue("/", "late") == nil {
+			t.Errorf("read afterwards: %v, queue %v", err, followers[1].State().Queue("/", "late"))
+		}
+	})
 }
 
 func TestMinorityRefuses(t *testing.T) {
 	t.Parallel()
-	net := newCluster(t, 3)
-	lost := net.leader() // the harder case: it leads until it notices
-	id := lost.opts.NodeID
-	net.isolate(id, true)
-	testwait.Until(t, "the minority gives up leading", func() bool { return !lost.IsLeader() })
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
-	defer cancel()
-	_, err := lost.Propose(ctx, queue("minority"))
-	if !errors.Is(err, ErrTimeout) || !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "no leader: 1 of 3 members reachable") {
-		t.Errorf("proposal: %v", err)
-	}
-	if err := lost.ReadIndex(ctx); !errors.Is(err, ErrTimeout) {
-		t.Errorf("read: %v", err)
-	}
-	if lost.State().VHost("/") == nil {
-		t.Error("the state is not served any more")
-	}
-	other := net.leader(id)
-	propose(t, other, queue("majority"))
-	net.isolate(id, false)
-	if err := lost.ReadIndex(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	if s := lost.State(); s.Queue("/", "majority") == nil || s.Queue("/", "minority") != nil {
-		t.Errorf("after healing: %s", listState(s))
-	}
-	propose(t, lost, queue("healed"))
-	net.same()
+	onFakeTime(t, func(t *testing.T) {
+		net := newCluster(t, 3)
+		lost := net.leader() // the harder case: it leads until it notices
+		id := lost.opts.NodeID
+		net.isolate(id, true)
+		testwait.Until(t, "the minority gives up leading", func() bool { return !lost.IsLeader() })
+		ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+		defer cancel()
+		_, err := lost.Propose(ctx, queue("minority"))
+		if !errors.Is(err, ErrTimeout) || !errors.Is(err, ErrNoLeader) || !strings.Contains(err.Error(), "no leader: 1 of 3 members reachable") {
+			t.Errorf("proposal: %v", err)
+		}
+		if err := lost.ReadIndex(ctx); !errors.Is(err, ErrTimeout) {
+			t.Errorf("read: %v", err)
+		}
+		if lost.State().VHost("/") == nil {
+			t.Error("the state is not served any more")
+		}
+		other := net.leader(id)
+		propose(t, other, queue("majority"))
+		net.isolate(id, false)
+		if err := lost.ReadIndex(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		if s := lost.State(); s.Queue("/", "majority") == nil || s.Queue("/", "minority") != nil {
+			t.Errorf("after healing: %s", listState(s))
+		}
+		propose(t, lost, queue("healed"))
+		net.same()
+	})
 }
 
 func TestUnknownOutcomeIsNotRetried(t *testing.T) {
 	t.Parallel()
-	net := newNetwork(t, t.TempDir())
-	t.Cleanup(net.close)
-	var mu sync.Mutex
-	var requests int
-	var lose bool
-	net.opts = func(o *Options) {
-		forward := o.Forward
-		o.Forward = func(ctx context.Context, to string, request []byte) ([]byte, error) {
-			response, err := forward(ctx, to, request)
-			mu.Lock()
-			defer mu.Unlock()
-			if requests++; lose {
-				return nil, errLost
+	onFakeTime(t, func(t *testing.T) {
+		net := newNetwork(t, t.TempDir())
+		t.Cleanup(net.close)
+		var mu sync.Mutex
+		var requests int
+		var lose bool
+		net.opts = func(o *Options) {
+			forward := o.Forward
+			o.Forward = func(ctx context.Context, to string, request []byte) ([]byte, error) {
+				response, err := forward(ctx, to, request)
+				mu.Lock()
+				defer mu.Unlock()
+				if requests++; lose {
+					return nil, errLost
+				}
+				return response, err
 			}
-			return response, err
 		}
-	}
-	for _, id := range ids(3) {
-		net.start(id, ids(3))
-	}
-	g := net.follower()
-	propose(t, g, queue("q"))
-	mu.Lock()
-	requests, lose = 0, true
-	mu.Unlock()
-	_, err := g.Propose(context.Background(), queue("r"))
-	mu.Lock()
-	if !errors.Is(err, ErrLeadershipLost) || !errors.Is(err, errLost) || requests != 1 {
-		t.Errorf("%d requests, error %v", requests, err)
-	}
-	lose = false
-	mu.Unlock()
-	if err := g.ReadIndex(context.Background()); err != nil || g.State().Queue("/", "r") == nil {
-		t.Errorf("it was applied, in spite of the error: %v", err)
-	}
+		for _, id := range ids(3) {
+			net.start(id, ids(3))
+		}
+		g := net.follower()
+		propose(t, g, queue("q"))
+		mu.Lock()
+		requests, lose = 0, true
+		mu.Unlock()
+		_, err := g.Propose(context.Background(), queue("r"))
+		mu.Lock()
+		if !errors.Is(err, ErrLeadershipLost) || !errors.Is(err, errLost) || requests != 1 {
+			t.Errorf("%d requests, error %v", requests, err)
+		}
+		lose = false
+		mu.Unlock()
+		if err := g.ReadIndex(context.Background()); err != nil || g.State().Queue("/", "r") == nil {
+			t.Errorf("it was applied, in spite of the error: %v", err)
+		}
+	})
 }
 
 func TestLaggingMemberGetsSnapshotAndRestarts(t *testing.T) {
 	t.Parallel()
-	net := newClusterWith(t, 3, noTrailingLogs)
-	g := net.follower()
-	id := g.opts.NodeID
-	propose(t, g, queue("before"))
-	net.stop(id)
-	lead := net.leader()
-	for i := range 3 {
-		propose(t, lead, queue(fmt.Sprint("while away ", i)))
-	}
-	// As after very many changes: the log that the member lacks is gone.
-	for _, g := range net.running() {
-		if err := g.raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
+	onFakeTime(t, func(t *testing.T) {
+		net := newClusterWith(t, 3, noTrailingLogs)
+		g := net.follower()
+		id := g.opts.NodeID
+		propose(t, g, queue("before"))
+		net.stop(id)
+		lead := net.leader()
+		for i := range 3 {
+			propose(t, lead, queue(fmt.Sprint("while away ", i)))
 		}
-	}
-	restores := make(chan struct{}, 8)
-	net.opts = func(o *Options) {
-		o.OnApply = func(old, _ *State, _ []Change) {
-			if old == nil {
-				restores <- struct{}{}
+		net.same()
+		// As after very many changes: the log that the member lacks is gone.
+		for _, g := range net.running() {
+			if err := g.raft.Snapshot().Error(); err != nil {
+				t.Fatal(err)
 			}
 		}
-	}
-	g = net.start(id, ids(3))
-	if err := g.ReadIndex(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	if len(restores) != 1 || g.State().Queue("/", "while away 2") == nil {
-		t.Errorf("%d restores, state %s", len(restores), listState(g.State()))
-	}
-	propose(t, g, queue("after"))
-	// Its log has a gap now, which is no damage.
-	for range 2 {
-		net.stop(id)
-		g = net.start(id, ids(3))
-		if err := g.ReadIndex(context.Background()); err != nil || g.State().Queue("/", "after") == nil {
-			t.Fatalf("after a restart: %v", err)
+		restores := make(chan struct{}, 8)
+		net.opts = func(o *Options) {
+			o.OnApply = func(old, _ *State, _ []Change) {
+				if old == nil {
+					restores <- struct{}{}
+				}
+			}
 		}
-	}
-	net.same()
-	net.stop(id)
-	path := logPath(filepath.Join(net.root, id))
-	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// Also the copies that the database has left behind.
-	if err := os.WriteFile(path, bytes.ReplaceAll(data, []byte("after"), []byte("aftes")), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	_, transport := raft.NewInmemTransport(raft.ServerAddress(id))
-	if _, err := Open(Options{Dir: filepath.Join(net.root, id), NodeID: id, Transport: transport, Logger: slog.New(slog.DiscardHandler)}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("open of a damaged member: %v", err)
-	}
+		g = net.start(id, ids(3))
+		if err := g.ReadIndex(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		if len(restores) != 1 || g.State().Queue("/", "while away 2") == nil {
+			t.Errorf("%d restores, state %s", len(restores), listState(g.State()))
+		}
+		propose(t, g, queue("after"))
+		// Its log has a gap now, which is no damage.
+		for range 2 {
+			net.stop(id)
+			g = net.start(id, ids(3))
+			if err := g.ReadIndex(context.Background()); err != nil || g.State().Queue("/", "after") == nil {
+				t.Fatalf("after a restart: %v", err)
+			}
+		}
+		net.same()
+		net.stop(id)
+		path := logPath(filepath.Join(net.root, id))
+		data, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Also the copies that the database has left behind.
+		if err := os.WriteFile(path, bytes.ReplaceAll(data, []byte("after"), []byte("aftes")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, transport := raft.NewInmemTransport(raft.ServerAddress(id))
+		if _, err := Open(Options{Dir: filepath.Join(net.root, id), NodeID: id, Transport: transport, Logger: slog.New(slog.DiscardHandler)}); !errors.Is(err, ErrDamaged) {
+			t.Errorf("open of a damaged member: %v", err)
+		}
+	})
 }
 
 func TestRestartBeforeJoining(t *testing.T) {
 	t.Parallel()
-	net := newCluster(t, 1)
-	for range 2 {
-		net.start("n2", nil)
+	onFakeTime(t, func(t *testing.T) {
+		net := newCluster(t, 1)
+		for range 2 {
+			net.start("n2", nil)
+			net.stop("n2")
+		}
+		g := net.start("n2", nil)
+		if err := g.Join(timeout(t, 200*time.Millisecond), "n2"); !errors.Is(err, ErrNoLeader) {
+			t.Errorf("without an invitation: %v", err)
+		}
+		if err := net.group("n1").Join(context.Background(), "n2"); err != nil {
+			t.Fatal(err)
+		}
+		propose(t, net.group("n1"), queue("q"))
+		testwait.Until(t, "the new member follows", func() bool { return g.State().Queue("/", "q") != nil })
 		net.stop("n2")
-	}
-	g := net.start("n2", nil)
-	if err := g.Join(timeout(t, 200*time.Millisecond), "n2"); !errors.Is(err, ErrNoLeader) {
-		t.Errorf("without an invitation: %v", err)
-	}
-	if err := net.group("n1").Join(context.Background(), "n2"); err != nil {
-		t.Fatal(err)
-	}
-	propose(t, net.group("n1"), queue("q"))
-	testwait.Until(t, "the new member follows", func() bool { return g.State().Queue("/", "q") != nil })
-	net.stop("n2")
-	if _, err := os.Stat(filepath.Join(net.root, "n2", usedMark)); err != nil {
-		t.Errorf("the directory is not marked: %v", err)
-	}
+		if _, err := os.Stat(filepath.Join(net.root, "n2", usedMark)); err != nil {
+			t.Errorf("the directory is not marked: %v", err)
+		}
+	})
 }
 
 func timeout(t *testing.T, d time.Duration) context.Context {

@@ -425,33 +425,35 @@ func TestProposeErrors(t *testing.T) {
 
 func TestFollowerRefusesAndFollows(t *testing.T) {
 	t.Parallel()
-	_, t1 := raft.NewInmemTransport("n1")
-	_, t2 := raft.NewInmemTransport("n2")
-	t1.Connect("n2", t2)
-	t2.Connect("n1", t1)
-	o1, o2 := testOptions(t.TempDir()), testOptions(t.TempDir())
-	o1.Transport, o1.ElectionTimeout = t1, 200*time.Millisecond
-	o2.Transport, o2.ElectionTimeout, o2.NodeID, o2.Bootstrap = t2, 200*time.Millisecond, "n2", false
-	seen := make(chan *State, 64) // more than the follower will see
-	o2.OnApply = func(_, new *State, _ []Change) { seen <- new }
-	g1, g2 := open(t, o1), open(t, o2)
-	if err := g1.raft.AddVoter("n2", "n2", 0, 0).Error(); err != nil {
-		t.Fatal(err)
-	}
-	r := propose(t, g1, queue("q"))
-	deadline := time.After(30 * time.Second)
-	var s *State
-	for s == nil || s.Index() < r.Index {
-		select {
-		case s = <-seen:
-		case <-deadline:
-			t.Fatal("the follower does not follow")
+	onFakeTime(t, func(t *testing.T) {
+		_, t1 := raft.NewInmemTransport("n1")
+		_, t2 := raft.NewInmemTransport("n2")
+		t1.Connect("n2", t2)
+		t2.Connect("n1", t1)
+		o1, o2 := testOptions(t.TempDir()), testOptions(t.TempDir())
+		o1.Transport, o1.ElectionTimeout = t1, 200*time.Millisecond
+		o2.Transport, o2.ElectionTimeout, o2.NodeID, o2.Bootstrap = t2, 200*time.Millisecond, "n2", false
+		seen := make(chan *State, 64) // more than the follower will see
+		o2.OnApply = func(_, new *State, _ []Change) { seen <- new }
+		g1, g2 := open(t, o1), open(t, o2)
+		if err := g1.raft.AddVoter("n2", "n2", 0, 0).Error(); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if q := s.Queue("/", "q"); q == nil || q.ID != r.Queue.ID || g2.IsLeader() || g2.Leader() != "n1" {
-		t.Errorf("follower has %+v, leader %q", q, g2.Leader())
-	}
-	if _, err := g2.Propose(context.Background(), queue("r")); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("proposal at the follower: %v", err)
-	}
+		r := propose(t, g1, queue("q"))
+		deadline := time.After(30 * time.Second)
+		var s *State
+		for s == nil || s.Index() < r.Index {
+			select {
+			case s = <-seen:
+			case <-deadline:
+				t.Fatal("the follower does not follow")
+			}
+		}
+		if q := s.Queue("/", "q"); q == nil || q.ID != r.Queue.ID || g2.IsLeader() || g2.Leader() != "n1" {
+			t.Errorf("follower has %+v, leader %q", q, g2.Leader())
+		}
+		if _, err := g2.Propose(context.Background(), queue("r")); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("proposal at the follower: %v", err)
+		}
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -19,7 +18,7 @@ func TestBufferedEntryCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	run := func(name string, test func(t *testing.T, net *network, g *Group)) {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			onFakeTime(t, func(t *testing.T) {
 				net := newPatientCluster(t, func(*Options) {})
 				time.Sleep(time.Second)
 				test(t, net, net.group("n1"))

@@ -145,43 +145,47 @@ func TestScrubRepairs(t *testing.T) {
 // entry gets no vote, not even after a restart.
 func TestLostMemberElectsNobody(t *testing.T) {
 	t.Parallel()
-	net := newClusterWith(t, 3, func(o *Options) { o.Peers = func() []string { return ids(3) } })
-	net.stop("n3")
-	propose(t, net.leader(), queue("committed"))
-	net.close()
-	dir := filepath.Join(net.root, "n2")
-	noError(t, SetAside(dir))
-	if _, err := Recover(Options{Dir: dir, NodeID: "n2"}); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("recovery from the member that has nothing: %v", err)
-	}
-	behind := net.start("n3", nil)
-	for range 2 {
-		net.stop("n2")
-		net.start("n2", nil)
-		var vote raft.RequestVoteResponse
-		err := behind.opts.Transport.RequestVote("n2", "n2", &raft.RequestVoteRequest{Term: 100, LastLogTerm: 1, LastLogIndex: 1,
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n3"), Addr: []byte("n3")}}, &vote)
-		if err == nil && vote.Granted {
-			t.Fatal("the member that has lost its log votes")
+	onFakeTime(t, func(t *testing.T) {
+		net := newClusterWith(t, 3, func(o *Options) { o.Peers = func() []string { return ids(3) } })
+		net.stop("n3")
+		propose(t, net.leader(), queue("committed"))
+		net.close()
+		dir := filepath.Join(net.root, "n2")
+		noError(t, SetAside(dir))
+		if _, err := Recover(Options{Dir: dir, NodeID: "n2"}); !errors.Is(err, ErrDamaged) {
+			t.Fatalf("recovery from the member that has nothing: %v", err)
 		}
-	}
-	net.start("n1", nil)
-	for _, g := range net.running() {
-		testwait.Until(t, fmt.Sprint("the entry on ", g.opts.NodeID), func() bool {
-			return g.Fenced() == nil && g.State().Queue("/", "committed") != nil
-		})
-	}
+		behind := net.start("n3", nil)
+		for range 2 {
+			net.stop("n2")
+			net.start("n2", nil)
+			var vote raft.RequestVoteResponse
+			err := behind.opts.Transport.RequestVote("n2", "n2", &raft.RequestVoteRequest{Term: 100, LastLogTerm: 1, LastLogIndex: 1,
+				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n3"), Addr: []byte("n3")}}, &vote)
+			if err == nil && vote.Granted {
+				t.Fatal("the member that has lost its log votes")
+			}
+		}
+		net.start("n1", nil)
+		for _, g := range net.running() {
+			testwait.Until(t, fmt.Sprint("the entry on ", g.opts.NodeID), func() bool {
+				return g.Fenced() == nil && g.State().Queue("/", "committed") != nil
+			})
+		}
+	})
 }
 
 // TestStoppedMemberMakesNoMajority has one of two voters meet an entry that it cannot apply.
 func TestStoppedMemberMakesNoMajority(t *testing.T) {
 	t.Parallel()
-	net := newCluster(t, 2)
-	lead, follower := net.leader(), net.follower()
-	follower.fsm.fail(ErrIncompatible)
-	if err := lead.raft.Barrier(0).Error(); err == nil {
-		t.Error("an entry was committed with the acknowledgement of the stopped member")
-	}
+	onFakeTime(t, func(t *testing.T) {
+		net := newCluster(t, 2)
+		lead, follower := net.leader(), net.follower()
+		follower.fsm.fail(ErrIncompatible)
+		if err := lead.raft.Barrier(0).Error(); err == nil {
+			t.Error("an entry was committed with the acknowledgement of the stopped member")
+		}
+	})
 }
 
 // TestTornCreation starts with what a power cut leaves of the first write to a log.

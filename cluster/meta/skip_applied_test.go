@@ -13,45 +13,47 @@ import (
 // leader does whose link was lost with the answer.
 func TestEntriesAgainBehindSnapshot(t *testing.T) {
 	t.Parallel()
-	net := newClusterWith(t, 3, noTrailingLogs)
-	id := net.follower().opts.NodeID
-	net.stop(id)
-	lead := net.leader()
-	for i := range 3 {
-		propose(t, lead, queue(fmt.Sprint("while away ", i)))
-	}
-	net.same()
-	for _, g := range net.running() {
-		if err := g.raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
+	onFakeTime(t, func(t *testing.T) {
+		net := newClusterWith(t, 3, noTrailingLogs)
+		id := net.follower().opts.NodeID
+		net.stop(id)
+		lead := net.leader()
+		for i := range 3 {
+			propose(t, lead, queue(fmt.Sprint("while away ", i)))
 		}
-	}
-	g := net.start(id, ids(3))
-	propose(t, g, queue("after"))
-	again := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-	for index := g.raft.LastIndex(); again.PrevLogEntry == 0; index-- {
-		if e := new(raft.Log); g.log.GetLog(index, e) == nil {
-			again.Entries = append([]*raft.Log{e}, again.Entries...)
-		} else {
-			again.PrevLogEntry, again.PrevLogTerm = index, again.Entries[0].Term
+		net.same()
+		for _, g := range net.running() {
+			if err := g.raft.Snapshot().Error(); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	_, caller := raft.NewInmemTransport("test")
-	caller.Connect(raft.ServerAddress(id), g.opts.Transport)
-	var answer raft.AppendEntriesResponse
-	testwait.Until(t, "an answer in the term of the request", func() bool {
-		again.Term = g.raft.CurrentTerm()
-		address, leader := g.raft.LeaderWithID()
-		again.ID, again.Addr = []byte(leader), []byte(address)
-		request := again
-		return leader != "" && leader != raft.ServerID(id) && caller.AppendEntries(raft.ServerID(id), raft.ServerAddress(id), &request, &answer) == nil &&
-			answer.Term == again.Term
+		g := net.start(id, ids(3))
+		propose(t, g, queue("after"))
+		again := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+		for index := g.raft.LastIndex(); again.PrevLogEntry == 0; index-- {
+			if e := new(raft.Log); g.log.GetLog(index, e) == nil {
+				again.Entries = append([]*raft.Log{e}, again.Entries...)
+			} else {
+				again.PrevLogEntry, again.PrevLogTerm = index, again.Entries[0].Term
+			}
+		}
+		_, caller := raft.NewInmemTransport("test")
+		caller.Connect(raft.ServerAddress(id), g.opts.Transport)
+		var answer raft.AppendEntriesResponse
+		testwait.Until(t, "an answer in the term of the request", func() bool {
+			again.Term = g.raft.CurrentTerm()
+			address, leader := g.raft.LeaderWithID()
+			again.ID, again.Addr = []byte(leader), []byte(address)
+			request := again
+			return leader != "" && leader != raft.ServerID(id) && caller.AppendEntries(raft.ServerID(id), raft.ServerAddress(id), &request, &answer) == nil &&
+				answer.Term == again.Term
+		})
+		if !answer.Success {
+			t.Errorf("the entries behind %d are refused", again.PrevLogEntry)
+		}
+		propose(t, g, queue("later"))
+		net.same()
 	})
-	if !answer.Success {
-		t.Errorf("the entries behind %d are refused", again.PrevLogEntry)
-	}
-	propose(t, g, queue("later"))
-	net.same()
 }
 
 func TestSkipApplied(t *testing.T) {
