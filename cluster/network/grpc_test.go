@@ -227,7 +227,7 @@ func TestConnTriesAllAddresses(t *testing.T) {
 // A connection that was in use comes back without a call.
 func TestConnComesBackByItself(t *testing.T) {
 	t.Parallel()
-	a, b := open(t, Options{Node: "a", beat: 10 * time.Millisecond}), serveTest(t, Options{Node: "b"})
+	a, b := open(t, Options{Node: "a", beat: shortBeat()}), serveTest(t, Options{Node: "b"})
 	c := connTo(t, a, b)
 	if _, err := who(t, c); err != nil {
 		t.Fatal(err)
@@ -249,7 +249,7 @@ func TestConnComesBackByItself(t *testing.T) {
 func TestHangingLinkIsNoticed(t *testing.T) {
 	t.Parallel()
 	var log logged
-	a, b := open(t, Options{Node: "a", beat: 50 * time.Millisecond, DialTimeout: time.Second, Logger: log.logger()}), open(t, Options{Node: "b"})
+	a, b := open(t, Options{Node: "a", beat: shortBeat(), DialTimeout: 10 * shortBeat(), Logger: log.logger()}), open(t, Options{Node: "b"})
 	p := testnet.NewProxy(t, b.Addr().String())
 	b.advertised = p.Address()
 	b.Server().RegisterService(&testService, nil)
@@ -340,3 +340,6 @@ func TestCloseEndsCalls(t *testing.T) {
 		}
 	}
 }
+
+// shortBeat is for tests that wait for beats. A busy machine must not miss beatsMissed of them.
+func shortBeat() time.Duration { return testwait.Size(100*time.Millisecond, 500*time.Millisecond) }

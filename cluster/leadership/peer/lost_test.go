@@ -20,9 +20,9 @@ func TestLostLink(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"cut", "silent"} {
 		t.Run(how, func(t *testing.T) {
-			l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = time.Second })
+			l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = outwaited() })
 			q := l.declare(queue.Options{ID: 1})
-			u := newUser(t, l, "user", func(o *Options) { o.LinkTimeout = time.Second })
+			u := newUser(t, l, "user", func(o *Options) { o.LinkTimeout = outwaited() })
 			h := u.queue(1)
 			_, answered := publish(h, 0, 10, 16, false, nil)
 			testwait.Closed(t, "confirm", answered)
@@ -196,7 +196,8 @@ func TestLateQueue(t *testing.T) {
 	}
 	_, answered = publish(late, 0, 3, 16, false, nil)
 	testwait.Closed(t, "confirm", answered)
-	if _, err := u.links.Queue(leaderName, 3).Greet(); !errors.Is(err, queue.ErrUnavailable) {
+	impatient := newLeader(t, func(o *ServiceOptions) { o.AwaitTimeout = time.Millisecond })
+	if _, err := newUser(t, impatient, "user").links.Queue(leaderName, 3).Greet(); !errors.Is(err, queue.ErrUnavailable) {
 		t.Errorf("a queue that does not come: %v, want %v", err, queue.ErrUnavailable)
 	}
 }
@@ -344,7 +345,7 @@ func TestLateAnswer(t *testing.T) {
 			return []*peerv1.Event{{Reply: &peerv1.Reply{Id: consume}}, {Reply: &peerv1.Reply{Id: k.Id}}}
 		}
 		return nil
-	}), "user", func(o *Options) { o.CallTimeout = time.Second })
+	}), "user", func(o *Options) { o.CallTimeout = outwaited() })
 	c := newSink(u.queue(1), -1)
 	c.consume(t)
 	for range 2 { // the answer comes, and then the leader has heard what is said to it

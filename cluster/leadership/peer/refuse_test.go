@@ -82,8 +82,8 @@ func TestSourceIsRefused(t *testing.T) {
 // TestCongestedLink stalls a link while its consumers have more deliveries than the outbox holds.
 func TestCongestedLink(t *testing.T) {
 	const consumers, each, size = 80, 20, 30 << 10
-	l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = 20 * time.Second })
-	u := newUser(t, l, "user", func(o *Options) { o.LinkTimeout = 20 * time.Second })
+	l := newLeader(t)
+	u := newUser(t, l, "user")
 	var all []*sink
 	for i := range uint64(consumers) {
 		l.declare(queue.Options{ID: i + 1})
@@ -134,9 +134,9 @@ func TestTouch(t *testing.T) {
 
 // TestLateCancel has deliveries come for a consumer whose Cancel has not waited for them.
 func TestLateCancel(t *testing.T) {
-	l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = 20 * time.Second })
+	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
-	u := newUser(t, l, "user", func(o *Options) { o.LinkTimeout, o.CallTimeout = 20*time.Second, 100*time.Millisecond })
+	u := newUser(t, l, "user")
 	h := u.queue(1)
 	c := newSink(h, -1)
 	c.consume(t)
@@ -144,6 +144,7 @@ func TestLateCancel(t *testing.T) {
 	_, answered := publish(q, 0, 10, 16, false, nil)
 	testwait.Closed(t, "confirm", answered)
 	wantStatus(t, q, 0, 10, 1)
+	u.links.opts.CallTimeout = time.Millisecond
 	h.Cancel(&c.Consumer)
 	u.proxy.Resume()
 	wantStatus(t, q, 10, 0, 0)

@@ -25,6 +25,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+// outwaited is for a timeout that a test must meet first, and then waits for.
+func outwaited() time.Duration { return testwait.Size(time.Second, 5*time.Second) }
+
 // instantLog is a log that has everything at once and keeps nothing.
 type instantLog struct{}
 
@@ -65,8 +68,7 @@ func newLeader(t testing.TB, change ...func(*ServiceOptions)) *leader {
 			l.notices = append(l.notices, node+": "+string(n.Event))
 			l.mu.Unlock()
 		},
-		LinkTimeout:  2 * time.Second,
-		AwaitTimeout: 2 * time.Second,
+		LinkTimeout: testwait.Patience,
 	}
 	for _, c := range change {
 		c(&o)
@@ -195,7 +197,7 @@ func newUserAt(t testing.TB, addr, name string, change ...func(*Options)) *user 
 			u.changes = append(u.changes, up)
 			u.mu.Unlock()
 		},
-		LinkTimeout: 2 * time.Second,
+		LinkTimeout: testwait.Patience,
 	}
 	for _, c := range change {
 		c(&o)

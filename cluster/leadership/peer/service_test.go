@@ -69,7 +69,7 @@ func TestNotices(t *testing.T) {
 // TestProtocolViolations checks that invalid frames end a link and unknown operations do not.
 func TestProtocolViolations(t *testing.T) {
 	t.Parallel()
-	l := newLeader(t)
+	l := newLeader(t, func(o *ServiceOptions) { o.LinkTimeout = 2 * outwaited() }) // for its heartbeats
 	hello := &peerv1.Operation{Hello: &peerv1.Hello{ProtocolMin: protocol, ProtocolMax: protocol, Node: "x"}}
 	for _, v := range []struct {
 		what string
