@@ -24,10 +24,11 @@ func (n *testNode) sendDelayed(exchange, key string, first int, delays ...int) {
 	v := n.routing.Load().VHost("/")
 	done := make(chan struct{})
 	out := &republish.Outgoing{Batch: &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}}
+	now := time.Now().UnixMilli() // the same for all, so that only the delays decide their order
 	for i, delay := range delays {
 		headers := table("x-delay", delay, "CC", wire.ArrayValue(wire.String("copy")), "BCC", wire.ArrayValue(wire.String("blind")))
 		properties := wire.Properties{DeliveryMode: 2, Headers: headers}
-		r := block.Record{Flags: block.Persistent, Arrived: time.Now().UnixMilli(), Exchange: []byte(exchange), RoutingKey: []byte(key),
+		r := block.Record{Flags: block.Persistent, Arrived: now, Exchange: []byte(exchange), RoutingKey: []byte(key),
 			Properties: properties.Append(nil), Body: binary.BigEndian.AppendUint64(nil, uint64(first+i))}
 		for _, q := range v.Route(nil, v.Exchange(exchange), r.RoutingKey, nil, headers.Encode()) {
 			out.Add(q, &r, 0, true)
@@ -321,6 +322,8 @@ func TestDeleteDelayedExchange(t *testing.T) {
 	n := startNode(t)
 	a := n.connect()
 	n.delayed(a, "direct")
+	// On a busy machine, the messages are due before the deletion.
+	must(t, a.UnbindQueue(BindingSpec{Source: "late", Destination: "q", RoutingKey: "k"}))
 	n.sendDelayed("late", "k", 0, 100, 100)
 	must(t, a.DeleteExchange("late", false))
 	n.delayed(a, "direct")

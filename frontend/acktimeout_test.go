@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -81,7 +82,7 @@ func TestAckWatchModel(t *testing.T) {
 // others are acknowledged.
 func TestConsumerTimeout(t *testing.T) {
 	t.Parallel()
-	const timeout = 200 * time.Millisecond
+	timeout := testwait.Size(200*time.Millisecond, 3*time.Second) // one acknowledgement must be in time
 	s := startServer(t, Options{ConsumerTimeout: timeout})
 	for _, get := range []bool{false, true} {
 		t.Run(fmt.Sprintf("get %v", get), func(t *testing.T) {
@@ -108,8 +109,8 @@ func TestConsumerTimeout(t *testing.T) {
 				}
 			}
 			c.Send(1, &wire.BasicAck{DeliveryTag: 2})
-			c.ExpectClose(1, "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 200 ms. "+
-				"This timeout value can be configured, see consumers doc guide to learn more", 0)
+			c.ExpectClose(1, fmt.Sprintf("PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: %d ms. "+
+				"This timeout value can be configured, see consumers doc guide to learn more", timeout.Milliseconds()), 0)
 			if took := time.Since(begin); took < timeout {
 				t.Errorf("closed after %v", took)
 			}
@@ -165,7 +166,7 @@ func TestConsumerTimeoutSources(t *testing.T) {
 		{name: "queue and basic.get", queue: timeout(130), get: true, want: 130},
 		{name: "policy below queue", queue: timeout(5000), policy: `{"consumer-timeout":140}`, want: 140},
 		{name: "queue below policy", queue: timeout(150), policy: `{"consumer-timeout":100000}`, want: 150},
-		{name: "policy raises that of the node", node: time.Second, policy: `{"consumer-timeout":3600000}`},
+		{name: "policy raises that of the node", node: testwait.Size(time.Second, 4*time.Second), policy: `{"consumer-timeout":3600000}`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -230,40 +231,42 @@ func TestConsumerTimeoutShortens(t *testing.T) {
 // TestConsumerTimeoutIsOver acknowledges in time: the watch ends by itself, and nothing happens to
 // the channel.
 func TestConsumerTimeoutIsOver(t *testing.T) {
-	r := newRig(t, &testfront.Recorder{})
-	r.c.opts.ConsumerTimeout = 20 * time.Millisecond
-	ch := r.open(1)
-	owner := &failureNote{Owner: ch.owner}
-	ch.owner = owner
-	d := ch.Deliveries
-	watching := func() bool {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		return d.watch.timer != nil
-	}
-	for range 2 {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, &testfront.Recorder{})
+		r.c.opts.ConsumerTimeout = 20 * time.Millisecond
+		ch := r.open(1)
+		owner := &failureNote{Owner: ch.owner}
+		ch.owner = owner
+		d := ch.Deliveries
+		watching := func() bool {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			return d.watch.timer != nil
+		}
+		for range 2 {
+			d.mu.Lock()
+			d.nextTag++
+			d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &testfront.TakingQueue{}}, minAckCheck)
+			d.mu.Unlock()
+			if !watching() {
+				t.Fatal("not watched")
+			}
+			check(d.Settle(0, true, queue.Ack, 0))
+			check(d.Apply())
+			testwait.Until(t, "over", func() bool { return !watching() })
+		}
+		if e := owner.err.Load(); e != nil {
+			t.Errorf("channel failed: %v", e)
+		}
 		d.mu.Lock()
 		d.nextTag++
 		d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &testfront.TakingQueue{}}, minAckCheck)
 		d.mu.Unlock()
-		if !watching() {
-			t.Fatal("not watched")
+		d.close()
+		if watching() {
+			t.Error("watched though closed")
 		}
-		check(d.Settle(0, true, queue.Ack, 0))
-		check(d.Apply())
-		testwait.Until(t, "over", func() bool { return !watching() })
-	}
-	if e := owner.err.Load(); e != nil {
-		t.Errorf("channel failed: %v", e)
-	}
-	d.mu.Lock()
-	d.nextTag++
-	d.track(delivery{first: d.nextTag - 1, n: 1, left: 1, handle: &testfront.TakingQueue{}}, minAckCheck)
-	d.mu.Unlock()
-	d.close()
-	if watching() {
-		t.Error("watched though closed")
-	}
+	})
 }
 
 // failureNote records the failure of a channel.

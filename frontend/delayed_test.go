@@ -29,6 +29,7 @@ func TestDelayedExchange(t *testing.T) {
 	check(ch.Confirm(false))
 	returns := ch.NotifyReturn(make(chan amqp.Return, 10))
 
+	confirmed := map[string]time.Time{}
 	send := func(key, body string, delay any) {
 		headers := amqp.Table{}
 		if delay != nil {
@@ -40,6 +41,7 @@ func TestDelayedExchange(t *testing.T) {
 		if !c.Wait() {
 			t.Errorf("%s is refused", body)
 		}
+		confirmed[body] = time.Now()
 	}
 	large := fmt.Sprintf("%050000d", 0)
 	start := time.Now().Truncate(time.Millisecond) // as the broker counts
@@ -49,26 +51,33 @@ func TestDelayedExchange(t *testing.T) {
 	send("none", "nobody's", int32(10))
 	send("a.b", "first", int32(-100))
 	send("none", "returned", nil)
-	for _, want := range []struct {
-		body    string
+	pending := map[string]struct {
 		delay   time.Duration
 		negated any
 	}{
-		{"first", 0, int32(-100)},
-		{"second", 100 * time.Millisecond, "-100"},
-		{large, 200 * time.Millisecond, int64(-200)},
-		{"fourth", 300 * time.Millisecond, int32(-300)},
-	} {
+		"first":  {0, int32(-100)},
+		"second": {100 * time.Millisecond, "-100"},
+		large:    {200 * time.Millisecond, int64(-200)},
+		"fourth": {300 * time.Millisecond, int32(-300)},
+	}
+	for len(pending) > 0 {
 		select {
 		case d := <-deliveries:
-			if string(d.Body) != want.body || d.Headers["x-delay"] != want.negated || d.Exchange != "server.late" || d.RoutingKey != "a.b" {
-				t.Errorf("got %.20q with %v from %s, %s; want %.20q with %v", d.Body, d.Headers, d.Exchange, d.RoutingKey, want.body, want.negated)
+			want, ok := pending[string(d.Body)]
+			delete(pending, string(d.Body))
+			if !ok || d.Headers["x-delay"] != want.negated || d.Exchange != "server.late" || d.RoutingKey != "a.b" {
+				t.Fatalf("got %.20q with %v from %s, %s; want the delay %v", d.Body, d.Headers, d.Exchange, d.RoutingKey, want.negated)
 			}
 			if passed := time.Since(start); passed < want.delay {
 				t.Errorf("%.20q after %v", d.Body, passed)
 			}
+			for body, other := range pending { // a slow publish may be due later in spite of its shorter delay
+				if confirmed[body].Add(other.delay).Before(start.Add(want.delay)) {
+					t.Errorf("%.20q has overtaken %.20q", d.Body, body)
+				}
+			}
 		case <-time.After(30 * time.Second):
-			t.Fatalf("%.20q does not come", want.body)
+			t.Fatalf("%d messages do not come", len(pending))
 		}
 	}
 	select {

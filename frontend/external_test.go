@@ -105,7 +105,7 @@ func TestTopicWildcard(t *testing.T) {
 
 func TestRefusedLoginGivesUpItsPlace(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, Options{MaxHandshakes: 1, LoginDelay: time.Hour})
+	s := startServer(t, Options{MaxHandshakes: 1, LoginDelay: time.Hour, HandshakeTimeout: time.Hour})
 	c := s.Dial()
 	c.Raw([]byte(wire.ProtocolHeader))
 	testfront.Expect[*wire.ConnectionStart](c, 0)
