@@ -34,7 +34,7 @@ func TestTablesAreMerged(t *testing.T) {
 // A large tree is not rewritten for each new table, unless the janitor needs its counts.
 func TestLargeTreeCollectsTables(t *testing.T) {
 	t.Parallel()
-	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, Inline: 32 << 10, tick: time.Hour})
+	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, Inline: 32 << 10, tick: noTick})
 	defer closeStore(t, s)
 	waiting := func() int {
 		testwait.Until(t, "the memtable is not flushed", func() bool { return flushed(s.opt.Dir) })
@@ -96,7 +96,7 @@ func TestInputOfCompactionReturns(t *testing.T) {
 // compaction ends that, so a collection that waits for the commit must not keep it out.
 func TestCollectionLetsCompactionRun(t *testing.T) {
 	t.Parallel()
-	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour})
+	s := openAt(t, Options{Dir: t.TempDir(), tick: noTick})
 	defer closeStore(t, s)
 	var collection sync.WaitGroup
 	defer collection.Wait()
@@ -115,7 +115,7 @@ func TestCollectionLetsCompactionRun(t *testing.T) {
 // node's disk alarm must come before that.
 func TestFloorFollowsTables(t *testing.T) {
 	t.Parallel()
-	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour})
+	s := openAt(t, Options{Dir: t.TempDir(), tick: noTick})
 	defer closeStore(t, s)
 	if s.Floor() != s.opt.MinFree {
 		t.Errorf("the floor of an empty store is %d, want %d", s.Floor(), s.opt.MinFree)

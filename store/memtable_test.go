@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -20,7 +19,7 @@ func TestMemtable(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"small", "inline", "values", "keys", "one by one"} {
 		t.Run(kind, func(t *testing.T) {
-			s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, tick: time.Hour})
+			s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, tick: noTick})
 			defer closeStore(t, s)
 			size, group := map[string]int{"small": 1, "inline": 190, "values": 300}[kind], 50
 			if kind == "one by one" {

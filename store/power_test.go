@@ -199,7 +199,7 @@ func TestPowerCut(t *testing.T) {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
 			p := &platter{ends: map[string]int64{}}
-			opt := Options{Dir: t.TempDir(), Sync: mode, Interval: time.Minute, MemTable: 512 << 10, tick: time.Hour, datasync: p.sync}
+			opt := Options{Dir: t.TempDir(), Sync: mode, Interval: time.Minute, MemTable: 512 << 10, tick: noTick, datasync: p.sync}
 			s := openAt(t, opt)
 			old := make([][]*block.Op, len(replacements))
 			for i := range replacements {
@@ -367,7 +367,7 @@ func openAfterCut(t *testing.T, dir string) *Store {
 func TestPowerCutKeepsOrder(t *testing.T) {
 	t.Parallel()
 	p := &platter{ends: map[string]int64{}}
-	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, tick: time.Hour, datasync: p.sync})
+	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, tick: noTick, datasync: p.sync})
 	defer closeStore(t, s)
 	for base := range uint64(16) {
 		op, count := put(1, base, 1, 1, []int{16, 600}[base%2]), bytes.Repeat([]byte{byte(base + 1)}, 300)
@@ -417,7 +417,7 @@ func TestPowerCutWhileMoving(t *testing.T) {
 	testwait.Lengthy(t)
 	t.Parallel()
 	p := &platter{ends: map[string]int64{}}
-	opt := Options{Dir: t.TempDir(), MinFree: 32 << 20, MaxCommit: 1 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: time.Hour,
+	opt := Options{Dir: t.TempDir(), MinFree: 32 << 20, MaxCommit: 1 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: noTick,
 		datasync: p.sync}
 	s := openAt(t, opt)
 	defer closeStore(t, s)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"testing"
-	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -17,7 +16,7 @@ type steppedFlow struct {
 }
 
 func newSteppedFlow(t *testing.T) *steppedFlow {
-	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, ValueFile: 16 << 20, Slack: 1 << 20, tick: time.Hour})
+	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, ValueFile: 16 << 20, Slack: 1 << 20, tick: noTick})
 	t.Cleanup(func() { closeStore(t, s) })
 	return &steppedFlow{t: t, reclaim: reclaim{s: s}}
 }

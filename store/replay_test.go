@@ -17,7 +17,7 @@ import (
 // openOnPlatter opens a store in which no key is synced because time has passed.
 func openOnPlatter(t *testing.T, dir string) (*Store, *platter) {
 	p := &platter{ends: map[string]int64{}}
-	s := openAt(t, Options{Dir: dir, ValueFile: 16 << 20, MinFree: 256 << 20, tick: time.Hour, keysLag: time.Hour, datasync: p.sync})
+	s := openAt(t, Options{Dir: dir, ValueFile: 16 << 20, MinFree: 256 << 20, tick: noTick, keysLag: time.Hour, datasync: p.sync})
 	t.Cleanup(func() { closeStore(t, s) })
 	return s, p
 }
@@ -62,7 +62,7 @@ func TestConfirmPrecedesSyncOfAcknowledgements(t *testing.T) {
 	t.Parallel()
 	var armed atomic.Bool
 	synced := make(chan struct{})
-	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour, keysLag: 1, datasync: func(f *os.File) error {
+	s := openAt(t, Options{Dir: t.TempDir(), tick: noTick, keysLag: 1, datasync: func(f *os.File) error {
 		if filepath.Ext(f.Name()) == ".mem" && armed.Swap(false) {
 			select {
 			case synced <- struct{}{}:
@@ -88,7 +88,7 @@ func TestConfirmPrecedesSyncOfAcknowledgements(t *testing.T) {
 func TestReplayIsBounded(t *testing.T) {
 	t.Parallel()
 	p := &platter{ends: map[string]int64{}}
-	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour, keysLag: time.Hour, datasync: p.sync})
+	s := openAt(t, Options{Dir: t.TempDir(), tick: noTick, keysLag: time.Hour, datasync: p.sync})
 	defer closeStore(t, s)
 	var keysSynced []uint64
 	for base := range uint64(19) {
@@ -228,7 +228,7 @@ func TestPowerCutInReplay(t *testing.T) {
 	}
 	dir := p.cut(t, s.opt.Dir)
 	p.watch(t, dir)
-	again := openAt(t, Options{Dir: dir, tick: time.Hour, datasync: p.sync})
+	again := openAt(t, Options{Dir: dir, tick: noTick, datasync: p.sync})
 	p.rest(t, dir)
 	closeStore(t, again)
 	for i, dir := range p.copies {

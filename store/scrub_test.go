@@ -39,7 +39,7 @@ func TestScrub(t *testing.T) {
 	must(t, do(t, s, put(3, 0, 1, 1, 2000)))
 	closeStore(t, s)
 
-	o.tick = time.Hour // no compaction
+	o.tick = noTick // no compaction
 	s = openAt(t, o)
 	if got, err := s.Load(3, replicated.Desc); err != nil || string(got) != content(replicated) {
 		t.Errorf("load of the block that was put again: %v", err)

@@ -55,7 +55,7 @@ func TestReadErrorAtAnyStepOfTheStart(t *testing.T) {
 		must(t, do(t, s, op))
 	}
 	closeStore(t, s)
-	s = openAt(t, Options{Dir: closed, tick: time.Hour})
+	s = openAt(t, Options{Dir: closed, tick: noTick})
 	must(t, do(t, s, late))
 	killed := copyDir(t, closed)
 	closeStore(t, s)
