@@ -119,7 +119,9 @@ func runScript(t *testing.T, l *logins, script []scriptLine, format string, firs
 			s.awaitRows("queues list --columns state,messages_unacknowledged,messages_dlx", "running,0,0")
 			s.awaitRows("shovels list --columns state", "running")
 		case "@kept":
-			s.awaitRows("undo list --columns waiting", "0")
+			testwait.Within(t, patience, "undo has stored the purge", func() bool {
+				return s.run("undo list --columns waiting --no-headers", "csv").out == "0\n"
+			})
 		case "@connect":
 			s.connect()
 		default:
