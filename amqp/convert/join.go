@@ -17,6 +17,10 @@ import (
 // maxSeamedEnvelope bounds an envelope with seams, in bytes. A body with more seams stays one section.
 const maxSeamedEnvelope = 512 << 10
 
+// maxSplitLen bounds the encoded sections of a body with seams. Limits and quotas count only the
+// record, so millions of empty sections must not come back out of a small one at each delivery.
+func maxSplitLen(body []byte) int { return 2*len(body) + 4096 }
+
 // IsSplit reports whether body begins with two data sections. It is cheap for any other bytes.
 func IsSplit(body []byte) bool {
 	_, _, rest, _ := wire10.CutData(body)
@@ -45,7 +49,7 @@ func JoinData(message []byte, r *block.Record) {
 	r.Body, e.seams = joinSections(c.Body)
 	e.head = wire10.AppendDataHead(bytes.Clone(message[c.BareStart:c.BodyStart]), len(r.Body))
 	e.annotations = wire10.AppendValue(nil, c.Annotations)
-	if len(e.annotations)+len(e.seams)+len(e.head)+len(e.foot) > maxSeamedEnvelope {
+	if len(e.annotations)+len(e.seams)+len(e.head)+len(e.foot) > maxSeamedEnvelope || len(c.Body) > maxSplitLen(r.Body) {
 		e.seams = nil
 	}
 	r.Properties, r.Envelope = properties, e.append(nil)
@@ -73,9 +77,6 @@ func joinSections(sections []byte) (body, seams []byte) {
 	return body, seams
 }
 
-// maxSplitLen is above the size of any message. It bounds what damaged seams can make of a body.
-const maxSplitLen = 1 << 30
-
 // splitData undoes JoinData: it returns the bare message up to the body, and a copy of the body as
 // its original sections. It returns false if e has no seams that fit body.
 func (e *envelope) splitData(body []byte) (head, sections []byte, ok bool) {
@@ -85,12 +86,13 @@ func (e *envelope) splitData(body []byte) (head, sections []byte, ok bool) {
 	head, ok = bytes.CutSuffix(e.head, wire10.AppendDataHead(nil, len(body)))
 	sections = make([]byte, 0, len(body)+len(body)/64+len(e.seams))
 	seams := fieldReader{rest: e.seams, ok: ok}
+	limit := uint64(maxSplitLen(body))
 	for len(seams.rest) > 0 {
 		count, size, start := seams.number(), seams.number(), seams.bytes()
-		if len(start) == 0 || count > maxSplitLen || size > maxSplitLen {
+		if len(start) == 0 || count > limit || size > limit {
 			return nil, nil, false
 		}
-		if count*size > uint64(len(body)) || uint64(len(sections))+count*uint64(len(start)) > maxSplitLen {
+		if count*size > uint64(len(body)) || uint64(len(sections))+count*uint64(len(start)) > limit {
 			return nil, nil, false
 		}
 		for range count {

@@ -51,8 +51,16 @@ func TestJoinedDataKeepsItsSections(t *testing.T) {
 
 func TestTooManySeamsLeaveOneSection(t *testing.T) {
 	const pairs = maxSeamedEnvelope / 8
-	r := joined(slices.Repeat(wire10.AppendData(wire10.AppendData(nil, []byte("a")), []byte("bc")), pairs))
-	if want := wire10.AppendData(nil, bytes.Repeat([]byte("abc"), pairs)); !bytes.Equal(sectionsOf(t, r), want) {
+	r := joined(slices.Repeat(wire10.AppendData(wire10.AppendData(nil, []byte("first ")), []byte("and next")), pairs))
+	if want := wire10.AppendData(nil, bytes.Repeat([]byte("first and next"), pairs)); !bytes.Equal(sectionsOf(t, r), want) {
 		t.Errorf("the data is not one section, and has an envelope of %d bytes", len(r.Envelope))
+	}
+}
+
+func TestSmallRecordMakesNoLargeDelivery(t *testing.T) {
+	last := wire10.AppendData(nil, []byte("a"))
+	r := joined(append(slices.Repeat(wire10.AppendData(nil, nil), 10_000), last...))
+	if got := sectionsOf(t, r); !bytes.Equal(got, last) {
+		t.Errorf("a record of %d bytes is delivered as %d", r.Len(), len(got))
 	}
 }
