@@ -108,9 +108,11 @@ func rows(answer any, fields string) any {
 	return answer
 }
 
+// readByHTTP, like readByTool, waits for the brokers to agree: RabbitMQ answers from copies of its
+// metadata, which may lag.
 func (p *program) readByHTTP(r resource) {
 	path := cmp.Or(r.readAt, r.path)
-	p.add("GET "+path, func(s *side) {
+	p.await("GET "+path, func(s *side) {
 		status, answer := s.call("guest", "GET", path, nil)
 		s.facts.note("GET "+r.kind+" status", status)
 		if status == http.StatusOK {
@@ -122,7 +124,7 @@ func (p *program) readByHTTP(r resource) {
 // readByTool compares the program's rows of a list, in JSON or, without a format, as lines.
 func (p *program) readByTool(r resource, format string) {
 	args := slices.Concat(r.list, either(format == "", []string{"-s"}, []string{"--formatter", format}))
-	p.add(fmt.Sprintf("rabbitmqctl %q", args), func(s *side) {
+	p.await(fmt.Sprintf("rabbitmqctl %q", args), func(s *side) {
 		out := s.ctl.output(args...)
 		answer := decoded(out)
 		if _, isText := answer.(string); isText {
