@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -52,6 +53,9 @@ func (d *Dialer) Check(uris []URI, o DialOptions) error {
 
 func (d *Dialer) checkFiles(u URI, o DialOptions) error {
 	for _, parameter := range AllFiles {
+		if !u.secure && slices.Contains(TLSFiles, parameter) { // never read
+			continue
+		}
 		if _, _, err := d.locate(u, parameter, o); err != nil && u.query.Has(parameter) {
 			return err
 		}

@@ -71,6 +71,11 @@ func TestLinksUseConfiguredFiles(t *testing.T) {
 				t.Errorf("%+v with %s: got %v, want %s", c.author, c.query, err, c.want)
 			}
 		}
+		plain := strings.Replace(base, "amqps:", "amqp:", 1)
+		s.must(s.setAs(tenant, keys{"dest-uri": plain + file("cacertfile", secret) + file("keyfile", secret)}))
+		if err := s.setAs(tenant, keys{"dest-uri": plain + file("password_file", secret)}); !strings.Contains(fmt.Sprint(err), "secrets_dir") {
+			t.Errorf("a password_file without TLS: got %v, want a refusal", err)
+		}
 		s.must(s.setAs(meta.Author{}, keys{"dest-uri": base + file("cacertfile", secret)}))
 		s.await(link.Disabled, "cacertfile needs the setting links.secrets_dir")
 	})
