@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
@@ -310,16 +309,17 @@ func (x *traffic) finish() {
 // TestMoveUnderLoad has a queue move at random while publishers and consumers on all nodes use it:
 // nothing is lost, nothing comes twice, all is in order, and no client notices anything.
 func TestMoveUnderLoad(t *testing.T) {
+	random := testwait.Rand(t)
 	const limit = 2 * time.Minute // of a move: all nodes and clients may share one core with others
 	c := newThree(t, func(cfg *config.Config) { cfg.Cluster.CommitTimeout = limit / 2 })
 	list := []*traffic{startTraffic(c, "alone", false, true, 0), startTraffic(c, "shared", false, false, 0),
 		startTraffic(c, "deep", false, true, 20000)}
 	for n := range testwait.Rounds(12) {
 		for _, x := range list {
-			to := (c.leader(x.queue) + 1 + rand.IntN(2)) % 3
+			to := (c.leader(x.queue) + 1 + random.IntN(2)) % 3
 			if n%3 == 2 { // whoever asks loses patience: the queue moves, or it does not
-				_ = c.move(rand.IntN(3), x.queue, to, rand.N(20*time.Millisecond))
-			} else if err := c.move(rand.IntN(3), x.queue, to, limit); err != nil {
+				_ = c.move(random.IntN(3), x.queue, to, time.Duration(random.IntN(20_000))*time.Microsecond)
+			} else if err := c.move(random.IntN(3), x.queue, to, limit); err != nil {
 				t.Errorf("move %d of %s to n%d: %v", n, x.queue, to, err)
 			}
 			x.progress(300)
@@ -339,6 +339,7 @@ func TestMoveUnderLoad(t *testing.T) {
 // TestMoveWithFaults has a queue move while links are cut and nodes restart: nothing that was
 // confirmed is lost, and the queues always go on.
 func TestMoveWithFaults(t *testing.T) {
+	random := testwait.Rand(t)
 	var proxies []*testnet.Proxy
 	c := newThree(t, func(cfg *config.Config) {
 		p := testnet.NewProxy(t, cfg.Cluster.Listen)
@@ -348,16 +349,16 @@ func TestMoveWithFaults(t *testing.T) {
 	for n := range testwait.Rounds(12) {
 		x := list[n%2]
 		from := c.leader(x.queue)
-		to := (from + 1 + rand.IntN(2)) % 3
+		to := (from + 1 + random.IntN(2)) % 3
 		var moving sync.WaitGroup
-		asked := rand.IntN(3)
+		asked := random.IntN(3)
 		moving.Go(func() {
 			if err := c.move(asked, x.queue, to, 20*time.Second); err != nil {
 				t.Logf("round %d: move from n%d to n%d: %v", n, from, to, err)
 			}
 		})
-		time.Sleep(rand.N(40 * time.Millisecond)) // somewhere in the middle of it
-		switch fault := rand.IntN(3); {
+		time.Sleep(time.Duration(random.IntN(40_000)) * time.Microsecond) // somewhere in the middle of it
+		switch fault := random.IntN(3); {
 		case fault == 0 && from > 0:
 			moving.Wait()
 			c.stop(from)
@@ -367,9 +368,9 @@ func TestMoveWithFaults(t *testing.T) {
 			moving.Wait()
 			c.start(to)
 		default:
-			cut := proxies[[]int{from, to}[rand.IntN(2)]]
+			cut := proxies[[]int{from, to}[random.IntN(2)]]
 			cut.Cut()
-			time.Sleep(rand.N(500 * time.Millisecond))
+			time.Sleep(time.Duration(random.IntN(500_000)) * time.Microsecond)
 			cut.Mend()
 		}
 		moving.Wait()
@@ -389,6 +390,7 @@ func TestMoveWithFaults(t *testing.T) {
 // TestFormerLeaderStops has a queue move to a node and away from it, and the node stop, as in a
 // rolling restart: clients of the others notice nothing.
 func TestFormerLeaderStops(t *testing.T) {
+	random := testwait.Rand(t)
 	c := newThree(t)
 	list := []*traffic{newTraffic(c, "alone", false, true, 0), newTraffic(c, "shared", false, false, 0)}
 	list[0].client(1, 100)
@@ -401,7 +403,7 @@ func TestFormerLeaderStops(t *testing.T) {
 		}
 		for _, x := range list {
 			x.progress(300)
-			for _, to := range []int{rand.IntN(2), 2} {
+			for _, to := range []int{random.IntN(2), 2} {
 				if err := c.move(0, x.queue, to, 30*time.Second); err != nil {
 					t.Fatal(err)
 				}

@@ -95,7 +95,7 @@ func (s *bystander) stop() {
 		return
 	}
 	slices.Sort(s.rounds)
-	p99 := s.rounds[len(s.rounds)*99/100]
+	p99 := s.rounds[(len(s.rounds)-1)*99/100] // in a short series too, one round may be slow
 	s.t.Logf("bystander: %d rounds, half below %s, 99%% below %s, at most %s", len(s.rounds),
 		s.rounds[len(s.rounds)/2].Round(10*time.Microsecond), p99.Round(10*time.Microsecond),
 		s.rounds[len(s.rounds)-1].Round(10*time.Microsecond))

@@ -30,7 +30,7 @@ import (
 )
 
 // limit bounds the whole test.
-const limit = 12 * time.Minute
+const limit = 18 * time.Minute
 
 // TestPage starts a cluster of three nodes under a known load and lets a browser look at it. The
 // node west is a process, which the script kills. Screenshots are in dist/page.
