@@ -231,20 +231,24 @@ func TestCopyWithHolesKeepsWhatItsSourceLacks(t *testing.T) {
 	}
 }
 
-// damage restarts the first node with a wrong byte in a large message.
+// damage restarts the first node with wrong bytes in each stored copy of a large message.
 func (s *site) damage(body string) {
 	s.t.Helper()
 	s.must(s.Nodes[0].Stop())
-	files, err := filepath.Glob(filepath.Join(s.Nodes[0].Config.DataDir, "messages", "values", "*.vlog"))
+	dir := filepath.Join(s.Nodes[0].Config.DataDir, "messages", "values")
+	entries, err := os.ReadDir(dir)
 	s.must(err)
-	for _, file := range files {
+	piece, found := []byte(body[:32]), false
+	for _, entry := range entries {
+		file := filepath.Join(dir, entry.Name())
 		data, err := os.ReadFile(file)
 		s.must(err)
-		if at := bytes.Index(data, []byte(body)); at >= 0 {
-			data[at]++
-			s.must(os.WriteFile(file, data, 0o600))
+		if bytes.Contains(data, piece) {
+			found = true
+			s.must(os.WriteFile(file, bytes.ReplaceAll(data, piece, make([]byte, len(piece))), 0o600))
 		}
 	}
+	s.equal("the message is in a value log", found, true)
 	s.restart()
 }
 
