@@ -103,7 +103,7 @@ func (s *Service) current(ctx context.Context) (*pair, error) {
 func (s *Service) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, passTime)
 	defer cancel()
-	return s.broker.Cluster().CatchUp(ctx)
+	return s.blameDisks(s.broker.Cluster().CatchUp(ctx))
 }
 
 // become stores p with a role under a new revision, unless the pair has changed since p was read.
@@ -142,7 +142,7 @@ func (s *Service) claim(ctx context.Context, role meta.PairRole) (*pair, error) 
 	if now := s.pair(); err == nil && r.Created && now.Revision == p.Revision+1 {
 		return now, nil
 	}
-	return nil, cmp.Or(err, errChanged)
+	return nil, cmp.Or(s.blameDisks(err), errChanged)
 }
 
 // edit changes a pair that still has the role and generation of was, and gives it the returned role.
@@ -177,7 +177,7 @@ func (s *Service) update(ctx context.Context, p *pair, c meta.UpdatePairing) (er
 	if err == nil && !r.Created {
 		return errChanged
 	}
-	return err
+	return s.blameDisks(err)
 }
 
 func (s *Service) greeting() greeting {

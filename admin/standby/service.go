@@ -177,6 +177,9 @@ func (s *Service) Status() *adminv1.Standby {
 		out.SwitchoverUndecided, out.Remedy = true, remedy
 		r.Error = undecidedText + ": " + cmp.Or(r.Error, "the other cluster does not answer")
 	}
+	if failure, remedy := s.overdue(p); failure != "" {
+		out.SwitchoverUndecided, r.Error, out.Remedy = true, failure, remedy
+	}
 	out.CompleteUntil, out.Error, out.LaggingCount = timestampOf(r.Until), r.Error, uint32(r.Count)
 	if r.Until.IsZero() {
 		r.Until = p.Since

@@ -69,7 +69,12 @@ func (s *Service) SwitchOver(ctx context.Context, timeout time.Duration) (change
 		return false, errUnpaired
 	case p.Role != meta.Standby:
 		return false, refusef("this cluster is %s, and a switchover runs on a standby", roleNames[p.Role])
+	case p.Report.Kept.WentBack && !p.HandBack.wanted():
+		return false, refusef("%v", errWentBack)
 	case time.Now().After(p.Deadline):
+		if err := s.checkPrimaryDisks(ctx, p); err != nil {
+			return false, err
+		}
 		p.Deadline = time.Now().Add(cmp.Or(timeout, switchTime))
 		if err := s.edit(ctx, p, func(now *pair) meta.PairRole { now.Deadline, now.Failure = p.Deadline, ""; return now.Role }); err != nil {
 			return false, err
@@ -178,6 +183,18 @@ func (s *Service) resume(ctx context.Context, p *pair) error {
 	}
 	p.Deadline = time.Time{}
 	return s.become(ctx, p, meta.Primary)
+}
+
+// overdue describes a primary that has failed to resume, or returns nothing.
+func (s *Service) overdue(p *pair) (failure, remedy string) {
+	if p.Role != meta.Yielding || time.Since(p.Deadline) < passTime {
+		return "", ""
+	}
+	failure, remedy = "this cluster cannot store the end of the switchover", "bring back a majority of this cluster's nodes"
+	if low := s.lowDisks(); low != "" {
+		failure, remedy = failure+": "+low, "free disk space in this cluster"
+	}
+	return failure, remedy + ", or run brokerctl standby promote --force on the other cluster"
 }
 
 // demote makes a primary a standby, if it has not served since the last rounds.

@@ -214,7 +214,7 @@ func TestSwitchoverLeavesFullDisk(t *testing.T) {
 		a.declare("c", "classic", nil)
 		a.put("c", "consumed", "left")
 		b.awaitCopy()
-		a.Nodes[0].FillDisk(0)
+		a.Nodes[0].FillDisk(2 << 20) // enough for the metadata, but not for the store
 		time.Sleep(5 * time.Second)
 		a.must(a.get("c").Ack(false))
 		b.await("the refused write", func(st *adminv1.Standby) bool { return st.GetLaggingCount() > 0 })

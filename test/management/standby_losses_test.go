@@ -82,6 +82,7 @@ func TestSnapshotOfPrimaryIsHandedBack(t *testing.T) {
 		a, b, _ := rolledBackPair(t)
 		a.awaitKept(4)
 		a.equal("the primary knows", a.status().GetPrimaryWentBack(), true)
+		b.refused("a switchover", codes.FailedPrecondition, b.trySwitchover())
 		a.refused("hand-back on the primary", codes.FailedPrecondition, errorOf(a.pair.HandBack(a.ctx, &adminv1.HandBackRequest{})))
 		a.expect("classic", "early")
 		for _, kind := range allTypes {
