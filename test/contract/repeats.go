@@ -140,10 +140,24 @@ func (c *checker) mayGetCopy(conn *Connection, relayed bool, o *Delivery) bool {
 // mayReturn reports whether the queue may have a delivered message again by that time. A committed
 // settlement is final, whatever happens to nodes and links.
 func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
+	if c.mayBeHandedBack(o.ID, by) {
+		return true
+	}
 	if o.Committed > 0 && o.Committed < by {
 		return c.outlived(o, by) || c.doubts(lostDisk, o.By.Node).touch(Span{o.From, by})
 	}
 	return c.takenBack(o, by)
+}
+
+// mayBeHandedBack reports whether a switchover may have returned the standby's copy of a message by
+// that time. A rejoin gives the messages of a classic queue new offsets, so the standby keeps the old ones.
+func (c *checker) mayBeHandedBack(id string, by time.Duration) bool {
+	return slices.ContainsFunc(c.Incidents, func(i *Incident) bool {
+		if i.Effect&Refill == 0 || i.From > by || !c.During(Span{i.From, by}, Switch) {
+			return false
+		}
+		return c.first(id).From <= i.To && c.doubts(lostNumbers, "").touch(i.Span)
+	})
 }
 
 // markSlack is how many messages a new leader may mark although no consumer held them.

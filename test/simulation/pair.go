@@ -69,9 +69,25 @@ func hasRole(n *testcluster.Node, role meta.PairRole) bool {
 	return running != nil && running.Broker().State().Pairing().Role == role
 }
 
-// serves reports whether any node of a site takes it for the primary.
+// serves reports whether any node of a site takes it for the primary. A switchover needs only a
+// majority, so a node that a fault keeps behind does not count. The rules for losses judge what it confirms.
 func (p *pair) serves(s *site) bool {
-	return slices.ContainsFunc(p.nodesOf(s), func(n *testcluster.Node) bool { return hasRole(n, meta.Primary) })
+	pairings, newest := map[string]meta.Pairing{}, uint64(0)
+	for _, n := range p.nodesOf(s) {
+		if running := n.Node(); running != nil {
+			pairings[n.Name] = running.Broker().State().Pairing()
+			newest = max(newest, pairings[n.Name].Revision)
+		}
+	}
+	p.Lock()
+	defer p.Unlock()
+	for name, pairing := range pairings {
+		behind := pairing.Revision < newest && p.During(contract.Span{From: p.Now(), To: p.Now()}, contract.Losses, name)
+		if pairing.Role == meta.Primary && !behind {
+			return true
+		}
+	}
+	return false
 }
 
 // balance sends the clients to the site that a switchover has made the primary.
