@@ -72,7 +72,7 @@ func TestLinksUseConfiguredFiles(t *testing.T) {
 			}
 		}
 		plain := strings.Replace(base, "amqps:", "amqp:", 1)
-		s.must(s.setAs(tenant, keys{"dest-uri": plain + file("cacertfile", secret) + file("keyfile", secret)}))
+		s.must(s.setAs(tenant, keys{"dest-uri": plain + file("cacertfile", secret) + file("certfile", secret) + file("keyfile", secret)}))
 		if err := s.setAs(tenant, keys{"dest-uri": plain + file("password_file", secret)}); !strings.Contains(fmt.Sprint(err), "secrets_dir") {
 			t.Errorf("a password_file without TLS: got %v, want a refusal", err)
 		}
