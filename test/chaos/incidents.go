@@ -12,7 +12,7 @@ var effects = map[FaultKind]contract.Effect{
 	Wipe: contract.Crash | contract.Wipe, Damage: contract.Crash | contract.Wipe, DamageBehind: contract.Crash | contract.Wipe,
 	Rollback: contract.Crash | contract.Wipe | contract.PowerCut,
 	PowerCut: contract.Crash | contract.PowerCut, Blackout: contract.Crash | contract.PowerCut, Freeze: contract.Stall, DiskErrors: contract.Stall,
-	LaggingCut: contract.Crash | contract.PowerCut, LaggingBlackout: contract.Crash | contract.PowerCut,
+	LaggingCut: contract.Stall | contract.Crash | contract.PowerCut, LaggingBlackout: contract.Stall | contract.Crash | contract.PowerCut,
 	Isolate: contract.Isolate, Strand: contract.Isolate, Cut: contract.Cut, Hang: contract.Cut, Slow: contract.Cut, Narrow: contract.Cut, Reroute: contract.Reset,
 	Drain: contract.Drain, Move: contract.Move, Rebalance: contract.Move,
 }
