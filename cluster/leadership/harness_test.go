@@ -67,7 +67,13 @@ type disk struct {
 	mu      sync.Mutex
 	stuck   bool
 	waiting []*block.Op
-	asked   bool // Recovered was called
+	asked   bool                 // Recovered was called
+	keeps   func(id uint64) bool // what DropUnknown was given
+}
+
+func (d *disk) DropUnknown(known func(id uint64) bool) {
+	d.keeps = known
+	d.Log.DropUnknown(known)
 }
 
 func (d *disk) Recovered() map[uint64]*block.Recovered {

@@ -226,8 +226,9 @@ func (l *Leaders) Recover(s *meta.State, consent string) (led int, _ error) {
 	// Any other queue in the log was deleted while this node was down, or its deletion was interrupted.
 	l.opts.Store.DropUnknown(func(id uint64) bool {
 		if queue, ok := groups.QueueOf(id); ok {
-			// The queue may be moving into the group, whose log decides which data is valid.
-			return s.QueueOrShelf(queue) != nil
+			// The group's log decides which data is valid. The queue may be moving into the group. If it
+			// was deleted, a member counts a missing block as damage until its log drops the queue.
+			return s.QueueOrShelf(queue) != nil || groups.HasMember(s, id, l.cluster.NodeID())
 		}
 		q := s.QueueOrShelf(logs.queueOf(id))
 		return q != nil && q.Leader == l.cluster.NodeID() && logs.of(q.ID) == id

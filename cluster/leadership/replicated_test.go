@@ -26,6 +26,37 @@ func TestStoreNotAskedBeforeRecover(t *testing.T) {
 	})
 }
 
+// A group's log may still list the blocks of a queue that the metadata has deleted.
+func TestRecoverLeavesBlocksToTheirGroup(t *testing.T) {
+	t.Parallel()
+	testbubble.Run(t, func(t *testing.T) {
+		n := makeNode(t, "a")
+		must(t, n.cluster.Open(t.Context(), n.Links()))
+		r, err := n.cluster.Propose(t.Context(), meta.DeclareReplicaGroup{Members: []string{"a"}, Preferred: "a", Size: 1})
+		must(t, err)
+		for _, c := range []meta.Command{
+			meta.PutVHost{VHost: meta.VHost{Name: "v"}},
+			meta.DeclareQueue{Queue: meta.Queue{VHost: "v", Name: "q", Type: meta.TypeQuorum, Durable: true, Group: r.Group.ID}},
+		} {
+			_, err := n.cluster.Propose(t.Context(), c)
+			must(t, err)
+		}
+		deleted := n.cluster.State().Queue("v", "q")
+		_, err = n.cluster.Propose(t.Context(), n.opts.Deletion(deleted))
+		must(t, err)
+		_, err = n.Recover(n.cluster.State(), "")
+		must(t, err)
+
+		storeID := func(group uint64) uint64 { return 1<<63 | group<<40 | deleted.ID }
+		if !n.disk.keeps(storeID(r.Group.ID)) {
+			t.Error("the blocks are dropped behind the back of their group")
+		}
+		if n.disk.keeps(storeID(r.Group.ID + 1)) {
+			t.Error("the blocks stay although no group will ever drop them")
+		}
+	})
+}
+
 // TestLeaderWithOldMetadata makes a node lead a group before it learns that a queue has left. An
 // engine for that queue would confirm messages that are never delivered.
 func TestLeaderWithOldMetadata(t *testing.T) {

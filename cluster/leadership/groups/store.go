@@ -1,7 +1,10 @@
 package groups
 
 import (
+	"slices"
+
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // The node's store holds a quorum queue under an id made of the top bit, the group id and the queue
@@ -24,6 +27,13 @@ func Replicated(id uint64) bool { return id&replicatedLog != 0 }
 func QueueOf(id uint64) (queue uint64, ok bool) {
 	_, queue, ok = splitStoreID(id)
 	return queue, ok
+}
+
+// HasMember reports whether node is a member of the group to which a store id belongs.
+func HasMember(s *meta.State, id uint64, node string) bool {
+	group, _, ok := splitStoreID(id)
+	def := s.ReplicaGroup(group)
+	return ok && def != nil && slices.Contains(def.Members, node)
 }
 
 // nodeStore is a group's view of the node's store. It translates queue ids to store ids.
