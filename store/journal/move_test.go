@@ -72,12 +72,9 @@ func TestMoveThatIsCutOff(t *testing.T) {
 	d := disktest.New()
 	j := open(t, d)
 	fill(t, j.Log(1), 1, 100)
-	var mu sync.Mutex
 	var cuts []*disktest.Disk
 	r := rand.New(rand.NewPCG(1, 1))
 	d.OnChange(func() {
-		mu.Lock()
-		defer mu.Unlock()
 		cuts = append(cuts, d.Cut(r))
 	})
 	must(t, j.Log(1).Move(nil))

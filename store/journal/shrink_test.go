@@ -3,7 +3,6 @@ package journal_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -51,12 +50,9 @@ func TestShrinkNeedsNoSpaceAndSurvivesPowerCuts(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d, j, first, last := crampedJournal(t, uint64(keep))
 				time.Sleep(3 * time.Second)
-				var mu sync.Mutex
 				var cuts []*disktest.Disk
 				r := rand.New(rand.NewPCG(1, 2))
 				d.OnChange(func() {
-					mu.Lock()
-					defer mu.Unlock()
 					cuts = append(cuts, d.Cut(r), d.Cut(r))
 				})
 				j.Shrink()

@@ -18,9 +18,10 @@ import (
 
 // Disk implements journal.Disk. A power cut loses an arbitrary part of the unsynced writes.
 type Disk struct {
-	mu    sync.Mutex
-	files map[string]*content
-	hook  func()
+	mu     sync.Mutex
+	files  map[string]*content
+	hookMu sync.Mutex // held while hook runs
+	hook   func()
 	// FailSync and FailCreate inject errors. Set them before the disk is used; they must not use
 	// it. Written data stay readable after a failed sync.
 	FailSync, FailCreate func() error
@@ -42,9 +43,10 @@ var ErrOff = errors.New("the power is off")
 func New() *Disk { return &Disk{files: map[string]*content{}} }
 
 // OnChange calls f after each write, and before and after each durable change. f may call only Cut.
+// The calls do not overlap, and those of the previous function have ended when OnChange returns.
 func (d *Disk) OnChange(f func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.hookMu.Lock()
+	defer d.hookMu.Unlock()
 	d.hook = f
 }
 
@@ -174,11 +176,10 @@ func (d *Disk) Edit(name string, f func(data []byte)) bool {
 }
 
 func (d *Disk) changing() {
-	d.mu.Lock()
-	f := d.hook
-	d.mu.Unlock()
-	if f != nil {
-		f()
+	d.hookMu.Lock()
+	defer d.hookMu.Unlock()
+	if d.hook != nil {
+		d.hook()
 	}
 }
 
