@@ -40,10 +40,11 @@ start_cluster() {
 }
 
 # start_member NAME PORT I [FLAG...]: node I, from 0 to 2, of a cluster whose nodes are processes of this script, with its data in $work/NAMEI.
-# Clients use PORT + 10 * I. The next two ports are for the other nodes and for HTTP.
+# Clients use PORT + 10 * I. The next two ports are for the other nodes and for HTTP. launcher is a command that runs the node, if any.
+launcher=()
 start_member() {
 	local at=$(($2 + 10 * $3))
-	BROKERD_CLUSTER_SECRET=brokers-are-compared "$work/brokerd" --data-dir "$work/$1$3" --node-name "$1$3" --amqp-listen "127.0.0.1:$at" \
+	BROKERD_CLUSTER_SECRET=brokers-are-compared "${launcher[@]}" "$work/brokerd" --data-dir "$work/$1$3" --node-name "$1$3" --amqp-listen "127.0.0.1:$at" \
 		--cluster-listen "127.0.0.1:$((at + 1))" --http-listen "127.0.0.1:$((at + 2))" --admin-listen "" \
 		--cluster-initial "127.0.0.1:$(($2 + 1)),127.0.0.1:$(($2 + 11)),127.0.0.1:$(($2 + 21))" "${@:4}" >>"$work/$1$3.log" 2>&1 &
 	pids+=($!)

@@ -5,6 +5,11 @@
 #   test/compare/cores.sh [SECONDS]     default: 5 seconds for each load
 #
 # A lock is charged all the time of each function that was seen to hold it against a waiter. That is an upper bound. KEEP names a folder for the profiles.
+# The locks of the packages frontend and transport belong to single connections.
+#
+# The writers of the store and the journal gather what arrives during one commit, so their shares depend on the rate. Here a node has about half a
+# core; with 16, 32 times as much would arrive. The "crowded" loads get commits of that size: strace makes each sync take 32 ms instead of about 1.
+# Their consumers work so long that every message is written.
 . "$(dirname "$0")/common.sh"
 seconds=${1:-5} port=${BROKERD_PORT:-16672} limit=512
 build
@@ -18,8 +23,8 @@ start() {
 	"$work/brokerctl" --data-dir "$work/${1}0" await_online_nodes 3 >/dev/null
 }
 
-# services TYPE CONFIRMS SECONDS
-services() { perf "$port" scenario services "${uris[@]}" --work 20ms --queue-arg "x-queue-type=$1" --confirm "$2" --duration "$3" >/dev/null; }
+# services TYPE CONFIRMS SECONDS [FLAG...]
+services() { perf "$port" scenario services "${uris[@]}" --work 20ms --queue-arg "x-queue-type=$1" --confirm "$2" --duration "$3" "${@:4}" >/dev/null; }
 
 # traces FILE...: one line for each stack, with its milliseconds and its functions from the leaf on.
 traces() {
@@ -64,22 +69,36 @@ shares() {
 		}' | sort -t '|' -k 4 -g -r
 }
 
-start profiled
-for name in {classic,quorum}-{1,100}; do
-	services "${name%-*}" "${name#*-}" $((seconds + 3)) &
+# profile NAME TYPE CONFIRMS [FLAG...]
+profile() {
+	services "$2" "$3" $((seconds + 4)) "${@:4}" &
 	waiting=($!)
-	sleep 3
+	# The declares can take long, and must stay out of the profile.
+	until curl -sSf -u guest:guest "http://127.0.0.1:$((port + 2))/api/queues" | grep '"messages": *[1-9]' >/dev/null; do
+		kill -0 "${waiting[0]}"
+		sleep 0.5
+	done
 	for i in 0 1 2; do
 		for kind in profile mutex; do
-			curl -sSf -u guest:guest -o "$work/$name.$kind$i" "http://127.0.0.1:$((port + 10 * i + 2))/debug/pprof/$kind?seconds=$seconds" &
+			curl -sSf -u guest:guest -o "$work/$1.$kind$i" "http://127.0.0.1:$((port + 10 * i + 2))/debug/pprof/$kind?seconds=$seconds" &
 			waiting+=($!)
 		done
 	done
 	for p in "${waiting[@]}"; do wait "$p"; done
+}
+
+start profiled
+for name in {classic,quorum}-{1,100}; do profile "$name" "${name%-*}" "${name#*-}"; done
+launcher=(strace -f --seccomp-bpf -o /dev/null -e trace=fdatasync -e signal=none -e inject=fdatasync:delay_exit=32ms)
+start crowded
+launcher=()
+for type in classic quorum; do
+	profile "$type-1-crowded" $type 1 --producers 640 --work 200ms --prefetch 500
+	profile "$type-100-crowded" $type 100 --producers 100 --work 200ms --prefetch 500
 done
 [[ -z ${KEEP:-} ]] || cp "$work"/*.{profile,mutex}? "$KEEP"
 heading "queues and confirms outstanding" "goroutine or lock" "% of the CPU time" cores
-for name in {classic,quorum}-{1,100}; do shares "$name"; done
+for name in {classic,quorum}-{1,100}{,-crowded}; do shares "$name"; done
 
 GOMAXPROCS=64 BROKERD_MEMORY_LIMIT=${limit}MiB start wide
 for kind in classic quorum; do services $kind 100 "$seconds"; done
