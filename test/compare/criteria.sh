@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the six performance targets on one node. Prints a table of medians, and exits with 1 if a target is missed.
-# The target for the CPU is 10%, or 1.3 times what a bare TCP relay takes on this machine if that is more.
+# A bare TCP relay is the reference for the CPU time: it shows what the machine's sockets cost.
 #
 #   test/compare/criteria.sh [RUNS [SECONDS]]     default: 3 runs of 5 seconds
 . "$(dirname "$0")/common.sh"
@@ -55,7 +55,7 @@ bare=$figure
 relayed 1ms
 paced=$figure
 measure broker cpu_cores --rate 100000 --auto-ack
-judge "% of the machine's CPU at 100,000 messages a second" "$percent" under "$(awk -v n="$bare" -v d="$percent" 'BEGIN {n *= 1.3 / d; print (n > 10 ? n : 10)}')"
+judge "% of the machine's CPU at 100,000 messages a second" "$percent" under 10
 cells "the same for a bare TCP relay of the publisher's writes" - "$(rounded "$bare" "$percent")" -
 cells "the same for a relay that reads once a millisecond" - "$(rounded "$paced" "$percent")" -
 measure latency p99_us --rate 100000 --auto-ack

@@ -10,18 +10,25 @@ pair() { echo "$(shown "$1" brokerd "${@:2}") / $(shown "$1" RabbitMQ "${@:2}")"
 faster() { rounded "$(figure "$1" brokerd rate)" "$(figure "$1" RabbitMQ rate)"; }
 cheaper() { if [[ -s $work/$1.RabbitMQ.cpu ]]; then rounded "$(figure "$1" RabbitMQ cpu)" "$(figure "$1" brokerd cpu)"; else echo -; fi; }
 
-# spread ROW BROKER: the rate, with half the range of the runs.
+# spread ROW BROKER [WHAT [DIVISOR]]: a figure, by default the rate, with the range of the runs. spreads is for both brokers.
 spread() {
-	local middle
-	middle=$(figure "$1" "$2" rate)
-	printf %s "$(shown "$1" "$2" rate)"
-	sort -g "$work/$1.$2.rate" | awk -v m="$middle" 'NR == 1 {low = $1} {high = $1} END {if (NR > 1 && m) printf " ±%.0f%%", 50 * (high - low) / m}'
+	local what=${3:-rate} all=()
+	printf %s "$(shown "$1" "$2" "$what" "${4:-1}")"
+	[[ ! -e $work/$1.$2.$what ]] || mapfile -t all < <(sort -g "$work/$1.$2.$what")
+	((${#all[@]} < 2)) || printf ' (%s–%s)' "$(rounded "${all[0]}" "${4:-1}")" "$(rounded "${all[-1]}" "${4:-1}")"
 	[[ ! -e $work/$1.$2.broken ]] || echo " (failed)"
+}
+spreads() { echo "$(spread "$1" brokerd "${@:2}") / $(spread "$1" RabbitMQ "${@:2}")"; }
+
+# skipped ROW: a remark if brokerd wrote less than half of the persistent bodies, whose size is in $work/ROW.size.
+skipped() {
+	[[ -s $work/$1.size ]] || return 0
+	awk -v written="$(figure "$1" brokerd bytes)" 'written < $1 / 2 {print " (most writes skipped)"}' "$work/$1.size"
 }
 
 conditions() {
 	echo "Commit \`$commit\`${rabbit_version:+ and RabbitMQ $rabbit_version} on $(nproc) cores ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), which also run the load generator."
-	if ((runs > 1)); then echo "Medians of $runs runs of $seconds s."; else echo "One run of $seconds s for each figure."; fi
+	if ((runs > 1)); then echo "Medians of $runs runs of $seconds s, with the range in brackets."; else echo "One run of $seconds s for each figure."; fi
 }
 
 # fill FILE BEGIN END: replaces the lines between two comments by standard input.

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # What applications do besides steady publishing, on the three hosts of hosts.sh, first on brokerd and then on RabbitMQ. Needs what hosts.sh needs.
 #
-#   test/compare/habits.sh [SECONDS [PATTERN]]     default: 3 seconds of each habit with each type of queue
+#   test/compare/habits.sh [SECONDS [PATTERN [RUNS]]]     default: 1 run of 3 seconds of each habit with each type of queue
 #
 # PATTERN selects rows, such as "^atomic" or ":classic". BROKERS may name one broker. CPU time and disk bytes are per step, and include the setup.
 . "$(dirname "$0")/common.sh"
 . test/compare/figures.sh
 . test/compare/lab.sh
-runs=1 seconds=${1:-3} brokers=${BROKERS:-brokerd RabbitMQ}
-[[ $seconds:$brokers =~ ^[1-9][0-9]*:((brokerd|RabbitMQ) ?)+$ ]] || { echo "usage: [BROKERS=brokerd|RabbitMQ] $0 [SECONDS [PATTERN]]" >&2 && exit 64; }
+runs=${3:-1} seconds=${1:-3} brokers=${BROKERS:-brokerd RabbitMQ}
+[[ $runs:$seconds:$brokers =~ ^[1-9][0-9]*:[1-9][0-9]*:((brokerd|RabbitMQ) ?)+$ ]] || { echo "usage: [BROKERS=brokerd|RabbitMQ] $0 [SECONDS [PATTERN [RUNS]]]" >&2 && exit 64; }
 
 if [[ -z ${HOSTS_BUILT:-} ]]; then # the namespace reaches no registry
 	((EUID == 0)) || { echo "the hosts need root" >&2 && exit 77; }
@@ -37,22 +37,35 @@ spent() {
 		awk 'NF > 15 {cpu += $14 + $15} $1 == "write_bytes:" {bytes += $2} END {printf "%.0f %.0f\n", cpu * 1e4, bytes}'
 }
 
+# measure ROW BROKER: adds the results of a run to files in $work.
+measure() {
+	local before result
+	echo "$SECONDS s: measuring $1 on $2" >&2
+	before=$(spent)
+	result=$(timeout $((seconds + 90)) "$work/habits" -for "${seconds}s" -type "${1#*:}" "${1%:*}" amqp://10.78.{1,2,3}.2)
+	echo "$result $before $(spent)" | awk -v to="$work/$1.$2." '{
+		print $1 >>(to "rate"); print $2 >>(to "p99"); printf "%.0f\n", ($6 - $4) / $3 >>(to "cpu"); printf "%.0f\n", ($7 - $5) / $3 >>(to "bytes") }'
+}
+
 make_hosts
-for broker in $brokers; do
-	start_hosts "$broker"
-	for name in "${names[@]}"; do
-		echo "$SECONDS s: measuring $name on $broker" >&2
-		before=$(spent)
-		result=$(timeout $((seconds + 90)) "$work/habits" -for "${seconds}s" -type "${name#*:}" "${name%:*}" amqp://10.78.{1,2,3}.2)
-		echo "$result $before $(spent)" | awk -v to="$work/$name.$broker." '{
-			print $1 >(to "rate"); print $2 >(to "p99"); printf "%.0f\n", ($6 - $4) / $3 >(to "cpu"); printf "%.0f\n", ($7 - $5) / $3 >(to "bytes") }'
+for _ in $(seq "$runs"); do
+	for broker in $brokers; do
+		start_hosts "$broker"
+		for name in "${names[@]}"; do measure "$name" "$broker"; done
+		stop_hosts
 	done
-	stop_hosts
 done
 
 conditions && echo
 heading row step "steps a second" ratio "CPU µs" ratio "disk KB" "p99 ms"
 for name in "${names[@]}"; do
-	cells "\`$name\`" "${titles[$name]}" "$(pair "$name" rate)" "$(faster "$name")" "$(pair "$name" cpu)" "$(cheaper "$name")" \
+	cells "\`$name\`" "${titles[$name]}" "$(spreads "$name")" "$(faster "$name")" "$(pair "$name" cpu)" "$(cheaper "$name")" \
 		"$(pair "$name" bytes 1000)" "$(pair "$name" p99 1000)"
 done
+[[ $brokers == *brokerd* && $brokers == *RabbitMQ* ]] || exit 0
+for name in "${names[@]}"; do
+	echo "$name $(figure "$name" brokerd rate) $(figure "$name" RabbitMQ rate) $(figure "$name" brokerd cpu) $(figure "$name" RabbitMQ cpu)"
+done | awk '
+	{ rate += log($2 / $3); cpu += log($5 / $4) }
+	NR == 1 || $2 / $3 < worst { worst = $2 / $3; row = $1 }
+	END { printf "\nGeometric mean of %d rows: %.1f times the rate, with %.1f times less CPU. The worst rate is that of `%s`: %.2f times.\n", NR, exp(rate / NR), exp(cpu / NR), row, worst }'

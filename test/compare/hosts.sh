@@ -124,7 +124,7 @@ table() {
 headline() {
 	conditions && echo
 	heading "brokerd / RabbitMQ" "messages a second" "p99 of the wait, ms" "times less CPU"
-	for name in "${names[@]}"; do cells "${titles[$name]}" "$(pair "$name" rate)" "$(pair "$name" p99 1000)" "$(cheaper "$name")"; done
+	for name in "${names[@]}"; do cells "${titles[$name]}" "$(spreads "$name")" "$(spreads "$name" p99 1000)" "$(cheaper "$name")"; done
 }
 
 table

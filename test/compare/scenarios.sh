@@ -190,6 +190,7 @@ measure() {
 	value $latency p999_us >>"$out.p999"
 	value broker cpu_per_message_us >>"$out.cpu"
 	value broker disk_bytes_per_message >>"$out.bytes"
+	[[ $(value options persistent) != true || $(value confirmed total) == 0 ]] || value options size >"$work/$1.size"
 	value broker syncs_per_message >>"$out.syncs"
 	for p in ${roots[$2]}; do resident "$p"; done | awk '{sum += $1} END {print sum}' >>"$out.memory"
 	if [[ $2 == brokerd && $(value options persistent) == true && $(value confirmed total) != 0 ]] && ! is_service "$1"; then
@@ -242,7 +243,7 @@ tables() {
 	local name row broker further=()
 	for broker in "${brokers[@]}"; do [[ $broker == @(brokerd|RabbitMQ) ]] || further+=("$broker"); done
 	for name in "${names[@]}"; do
-		row=("\`$name\`" "$(spread "$name" brokerd)" "$(spread "$name" RabbitMQ)" "$(faster "$name")" "$(pair "$name" cpu)" "$(cheaper "$name")"
+		row=("\`$name\`$(skipped "$name")" "$(spread "$name" brokerd)" "$(spread "$name" RabbitMQ)" "$(faster "$name")" "$(pair "$name" cpu)" "$(cheaper "$name")"
 			"$(pair "$name" bytes 1000)" "$(pair "$name" syncs)" "$(pair "$name" p99 1000)")
 		if [[ $name == services-lag* ]]; then
 			cells "${row[@]}" "$(pair "$name" p999 1000)" >>"$work/lag"
