@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster"
@@ -124,12 +126,20 @@ func (svc *exchangeService) DeleteExchange(ctx context.Context, r *adminv1.Delet
 	if r.GetName() == "" {
 		return nil, violation("name", "want the name of an exchange: %s", defaultExchangeText)
 	}
+	if r.GetForever() {
+		ctx = cluster.Forever(ctx)
+	}
 	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	if svc.broker.State().Exchange(r.GetVhost(), r.GetName()) == nil {
+	x := svc.broker.State().Exchange(r.GetVhost(), r.GetName())
+	if x == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoExchange, VHost: r.GetVhost(), Name: r.GetName()})
 	}
-	return &adminv1.DeleteExchangeResponse{}, toStatus(access.DeleteExchange(r.GetName(), r.GetIfUnused()))
+	out := &adminv1.DeleteExchangeResponse{}
+	if access.ExchangeUndoAge(x) > 0 && !svc.broker.Undo().Bins().Short() {
+		out.KeptSince = timestamppb.New(access.Clock().Time())
+	}
+	return out, toStatus(access.DeleteExchange(r.GetName(), r.GetIfUnused()))
 }

@@ -24,6 +24,7 @@ type lossService struct {
 	adminv1.UnsafeLossServiceServer
 	broker *cluster.Broker
 	peers  *peers
+	undo   *undoService
 }
 
 const (
@@ -70,7 +71,7 @@ func (svc *lossService) ListLosses(ctx context.Context, r *adminv1.ListLossesReq
 		return &adminv1.ListLossesResponse{Entries: losses.Encode(nil, svc.broker.Records().Losses().Recent(lossQuery(r))...)}, nil
 	}
 	report, gaps := svc.collect(ctx, r, lossReadTime)
-	out := svc.show(ctx, report, step)
+	out := svc.show(ctx, report, step, func(*losses.Entry) bool { return !r.GetWithoutRestores() })
 	out.Gaps = gaps
 	return out, nil
 }
@@ -83,7 +84,7 @@ func (svc *lossService) recent(ctx context.Context, localOnly bool) []*adminv1.L
 	} else {
 		report, _ = svc.collect(ctx, r, PeerTimeout) // other checks report what causes the gaps
 	}
-	return svc.show(ctx, report, 0).Losses
+	return svc.show(ctx, report, 0, func(e *losses.Entry) bool { return !localOnly && e.Status == losses.Unexpected }).Losses
 }
 
 func lossQuery(r *adminv1.ListLossesRequest) losses.Query {
@@ -142,12 +143,13 @@ func (svc *lossService) collect(ctx context.Context, r *adminv1.ListLossesReques
 	return all.Report, gaps
 }
 
-// show sums up what the caller may see of a report.
-func (svc *lossService) show(ctx context.Context, report losses.Report, step time.Duration) *adminv1.ListLossesResponse {
+// show sums up what the caller may see of a report. It adds the restores of the sums that offer accepts.
+func (svc *lossService) show(ctx context.Context, report losses.Report, step time.Duration, offer func(*losses.Entry) bool) *adminv1.ListLossesResponse {
 	c, speller := callerOf(ctx), losses.Speller{State: svc.broker.State()}
 	entries := report.Judge(speller.State, c.visible(monitoring))
 	sums := losses.Sum(entries)
 	out := &adminv1.ListLossesResponse{Truncated: len(sums) > maxListedLosses, Points: lossPoints(entries, step)}
+	var offered []shownLoss
 	for _, e := range sums[:min(len(sums), maxListedLosses)] {
 		if !c.has(monitoring) {
 			e.Keys, e.Clients = svc.readableKeys(ctx, e), nil
@@ -159,7 +161,11 @@ func (svc *lossService) show(ctx context.Context, report losses.Report, step tim
 			l.Clients = append(l.Clients, text(client.String()))
 		}
 		out.Losses = append(out.Losses, l)
+		if offer(e) {
+			offered = append(offered, shownLoss{e, l})
+		}
 	}
+	svc.undo.offerRestores(ctx, offered, entries)
 	return out
 }
 

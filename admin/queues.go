@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/undo"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -244,7 +245,7 @@ func (svc *queueService) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueue
 		return nil, err
 	}
 	n, err := access.DeleteQueue(r.GetName(), r.GetIfUnused(), r.GetIfEmpty())
-	return &adminv1.DeleteQueueResponse{Messages: uint64(n), KeptSince: since}, toStatus(err)
+	return &adminv1.DeleteQueueResponse{Messages: uint64(n), KeptSince: since, KeptKind: undo.NameOf(access.State(), q).Kind()}, toStatus(err)
 }
 
 func (svc *queueService) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRequest) (*adminv1.PurgeQueueResponse, error) {
@@ -253,7 +254,7 @@ func (svc *queueService) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRe
 		return nil, err
 	}
 	since := keptSince(svc.broker, r.GetVhost(), r.GetName())
-	if since != nil && r.GetForever() {
+	if q := access.State().Queue(r.GetVhost(), r.GetName()); since != nil && r.GetForever() && q != nil && !q.IsStream() {
 		return svc.purgeForever(ctx, access, r)
 	}
 	n, err := access.PurgeQueue(r.GetName())

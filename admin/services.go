@@ -67,7 +67,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.exchange = exchangeService{broker: o.Broker, meter: sm.meter, peers: others}
 	s.limit = limitService{broker: o.Broker}
 	s.link = linkService{broker: o.Broker, started: sm.started, peers: others, supervisor: o.Links}
-	s.loss = lossService{broker: o.Broker, peers: others}
+	s.loss = lossService{broker: o.Broker, peers: others, undo: &s.undo}
 	s.member = memberService{broker: o.Broker, peers: others}
 	s.message = messageService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.migration = migrationService{broker: o.Broker, peers: others, migrations: migrations}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -26,45 +27,122 @@ type undoService struct {
 	peers  *peers
 }
 
-// open returns the caller's access, and the name under which a queue's messages are kept.
-func (svc *undoService) open(ctx context.Context, vhost, queue string) (*cluster.Access, undo.Name, error) {
+// open returns the caller's access, and the name under which the messages of an object are kept.
+func (svc *undoService) open(ctx context.Context, vhost, kind, object string) (*cluster.Access, undo.Name, error) {
+	if object == "" {
+		return nil, undo.Name{}, violation("name", "want the name of a queue")
+	}
+	if kind != "" && !slices.Contains(undo.Kinds, kind) {
+		return nil, undo.Name{}, violation("kind", "got %q, want one of %s", kind, strings.Join(undo.Kinds, ", "))
+	}
 	access, err := act(ctx, svc.broker, vhost)
-	return access, undo.Name{VHost: meta.VHostIdentity{Name: vhost, ID: access.VHostID()}, Queue: queue}, err
-}
-
-// keptUnder matches n, or its whole vhost if it names no queue.
-func keptUnder(n undo.Name) func(undo.Name) bool {
-	return func(other undo.Name) bool { return other == n || n.Queue == "" && other.VHost == n.VHost }
-}
-
-func (svc *undoService) ListKept(ctx context.Context, r *adminv1.ListKeptRequest) (*adminv1.ListKeptResponse, error) {
-	access, name, err := svc.open(ctx, r.GetVhost(), r.GetName())
 	if err != nil {
-		return nil, err
+		return nil, undo.Name{}, err
+	}
+	in := meta.VHostIdentity{Name: vhost, ID: access.VHostID()}
+	if kind == "" {
+		kind = kindOfKept(access.State(), in, object)
+	}
+	return access, undo.NameFor(in, kind, object), nil
+}
+
+// kindOfKept returns what a name means without a kind: the queue that has it, or else the first kind
+// that undo knows by it.
+func kindOfKept(s *meta.State, in meta.VHostIdentity, object string) string {
+	if q := s.Queue(in.Name, object); q == nil || q.IsStream() {
+		for _, kind := range undo.Kinds {
+			if undo.NameFor(in, kind, object).Known(s) {
+				return kind
+			}
+		}
+	}
+	return undo.KindQueue
+}
+
+// checkKept checks a permission for the object whose messages are kept.
+func checkKept(access *cluster.Access, op auth.Operation, kind, object string) error {
+	if kind == undo.KindExchange {
+		return access.CheckExchange(op, object)
+	}
+	return access.CheckQueue(op, object)
+}
+
+// keptScope selects the names with a vhost and an object, of all kinds. An empty field selects all.
+type keptScope struct{ vhost, object string }
+
+func (svc *undoService) matcher(in keptScope) func(undo.Name) bool {
+	s := svc.broker.State()
+	return func(n undo.Name) bool {
+		return s.HasVHost(n.VHost) && (in.vhost == "" || n.VHost.Name == in.vhost) && (in.object == "" || n.Object() == in.object)
+	}
+}
+
+// mayRead reports whether the caller may know what is kept of an object.
+func (svc *undoService) mayRead(ctx context.Context, vhost, kind, object string) bool {
+	access, err := act(ctx, svc.broker, vhost)
+	return err == nil && checkKept(access, auth.Read, kind, object) == nil
+}
+
+func (svc *undoService) ListKept(ctx context.Context, r *adminv1.ListKeptRequest) (_ *adminv1.ListKeptResponse, err error) {
+	in := keptScope{r.GetVhost(), r.GetName()}
+	if in.vhost != "" {
+		if _, err := act(ctx, svc.broker, in.vhost); err != nil {
+			return nil, err
+		}
 	}
 	var stored []undo.Entry
 	if !r.GetLocalOnly() {
-		if stored, err = svc.broker.Undo().Bins().List(ctx, keptUnder(name)); err != nil {
+		match := svc.matcher(in)
+		stored, err = svc.broker.Undo().Bins().List(ctx, func(n undo.Name) bool {
+			return match(n) && svc.mayRead(ctx, n.VHost.Name, n.Kind(), n.Object())
+		})
+		if err != nil {
 			return nil, recordsStatus(err)
 		}
 	}
-	out := svc.waiting(ctx, name, time.Duration(r.GetMinWaitMs())*time.Millisecond, r.GetLocalOnly())
+	out := svc.waiting(ctx, in, time.Duration(r.GetMinWaitMs())*time.Millisecond, r.GetLocalOnly())
+	out.Kept = slices.DeleteFunc(out.Kept, func(k *adminv1.Kept) bool { return !svc.mayRead(ctx, k.Vhost, k.Kind, k.Queue) })
+	out.Gaps = slices.DeleteFunc(out.Gaps, func(g *adminv1.KeptGap) bool { return !svc.mayRead(ctx, g.Vhost, g.Kind, g.Queue) })
 	for _, e := range stored {
-		k := &adminv1.Kept{Queue: text(e.Queue), Reason: e.Reason, Messages: e.Messages, Bytes: e.Bytes}
-		if !e.First.IsZero() {
-			k.First, k.Last, k.Expires = timestamppb.New(e.First), timestamppb.New(e.Last), timestamppb.New(e.Expires)
-		}
-		out.Kept = append(out.Kept, k)
+		out.Kept = append(out.Kept, showKept(e))
 	}
-	out.Kept = slices.DeleteFunc(sumKept(out.Kept), func(k *adminv1.Kept) bool { return access.CheckRead(k.Queue) != nil })
-	out.Gaps = slices.DeleteFunc(out.Gaps, func(g *adminv1.KeptGap) bool { return access.CheckRead(g.Queue) != nil })
+	out.Kept = sumKept(out.Kept)
+	for _, k := range out.Kept {
+		k.Restore = offerOf(&adminv1.RestoreKeptRequest{Vhost: k.Vhost, Kind: k.Kind, Name: k.Queue, Reasons: []string{k.Reason}}, k.Messages)
+	}
 	return out, nil
+}
+
+func showKept(e undo.Entry) *adminv1.Kept {
+	k := &adminv1.Kept{Vhost: text(e.VHost.Name), Kind: e.Kind(), Queue: text(e.Object()), Reason: e.Reason, Messages: e.Messages, Bytes: e.Bytes}
+	if !e.First.IsZero() {
+		k.First, k.Last, k.Expires = timestamppb.New(e.First), timestamppb.New(e.Last), timestamppb.New(e.Expires)
+	}
+	return k
+}
+
+// keptRow is an entry or a gap of a listing.
+type keptRow interface {
+	GetVhost() string
+	GetKind() string
+	GetQueue() string
+}
+
+// rowsOf returns the rows that are about n.
+func rowsOf[T keptRow](n undo.Name, all []T) (rows []T) {
+	vhost, kind, object := text(n.VHost.Name), n.Kind(), text(n.Object())
+	for _, row := range all {
+		if row.GetQueue() == object && row.GetVhost() == vhost && row.GetKind() == kind {
+			rows = append(rows, row)
+		}
+	}
+	return rows
 }
 
 // sumKept joins the entries with the same queue and reason.
 func sumKept(parts []*adminv1.Kept) (list []*adminv1.Kept) {
 	order := func(x, y *adminv1.Kept) int {
-		return cmp.Or(cmp.Compare(x.Queue, y.Queue), cmp.Compare(x.Reason, y.Reason))
+		return cmp.Or(cmp.Compare(x.Vhost, y.Vhost), cmp.Compare(x.Queue, y.Queue), cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Reason, y.Reason))
 	}
 	slices.SortFunc(parts, func(x, y *adminv1.Kept) int { return cmp.Or(order(x, y), cmp.Compare(y.Bytes, x.Bytes)) })
 	for _, k := range parts {
@@ -79,24 +157,36 @@ func sumKept(parts []*adminv1.Kept) (list []*adminv1.Kept) {
 }
 
 // waiting asks the nodes for their gaps, and for the messages that have waited for a bin since least.
-func (svc *undoService) waiting(ctx context.Context, n undo.Name, least time.Duration, localOnly bool) *adminv1.ListKeptResponse {
-	out := &adminv1.ListKeptResponse{}
-	svc.broker.Undo().Bins().Hurry(n) // a request for a whole vhost matches no queue
-	for _, e := range svc.broker.Undo().Bins().Waiting(keptUnder(n), time.Now().Add(-least)) {
-		out.Kept = append(out.Kept, &adminv1.Kept{Queue: text(e.Queue), Reason: e.Reason, Messages: e.Messages, Waiting: e.Messages})
+func (svc *undoService) waiting(ctx context.Context, in keptScope, least time.Duration, localOnly bool) *adminv1.ListKeptResponse {
+	out, bins, match := &adminv1.ListKeptResponse{}, svc.broker.Undo().Bins(), svc.matcher(in)
+	bins.Hurry(undo.Name{VHost: svc.broker.State().VHostIdentity(in.vhost), Queue: in.object}) // only for a single queue
+	for _, e := range bins.Waiting(match, time.Now().Add(-least)) {
+		k := showKept(e)
+		k.Waiting = k.Messages
+		out.Kept = append(out.Kept, k)
 	}
-	for _, g := range svc.broker.Undo().Bins().Gaps() {
-		if keptUnder(n)(g.Name) {
-			out.Gaps = append(out.Gaps, &adminv1.KeptGap{Queue: text(g.Queue), Cause: g.Cause, Messages: g.Messages, Last: timestamppb.New(g.Last)})
+	for _, g := range bins.Gaps() {
+		if match(g.Name) {
+			out.Gaps = append(out.Gaps, &adminv1.KeptGap{Vhost: text(g.VHost.Name), Kind: g.Kind(), Queue: text(g.Object()),
+				Cause: g.Cause, Messages: g.Messages, Last: timestamppb.New(g.Last)})
 		}
 	}
-	if !localOnly && svc.broker.State().Knows(meta.FeatureUndo) {
-		var answers []*adminv1.ListKeptResponse
-		answers, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewUndoServiceClient, adminv1.UndoServiceClient.ListKept,
-			&adminv1.ListKeptRequest{Vhost: n.VHost.Name, Name: n.Queue, LocalOnly: true, MinWaitMs: least.Milliseconds()})
-		for _, a := range answers {
-			out.Kept, out.Gaps = append(out.Kept, a.GetKept()...), append(out.Gaps, a.GetGaps()...)
+	if localOnly || !svc.broker.State().Knows(meta.FeatureUndo) {
+		return out
+	}
+	// A node before 0.6.0 names neither vhosts nor kinds. It refuses a request for all vhosts, and then
+	// counts as one that may have more.
+	var answers []*adminv1.ListKeptResponse
+	answers, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewUndoServiceClient, adminv1.UndoServiceClient.ListKept,
+		&adminv1.ListKeptRequest{Vhost: in.vhost, Name: in.object, LocalOnly: true, MinWaitMs: least.Milliseconds()})
+	for _, a := range answers {
+		for _, k := range a.GetKept() {
+			k.Vhost, k.Kind = cmp.Or(k.Vhost, in.vhost), cmp.Or(k.Kind, undo.KindQueue)
 		}
+		for _, g := range a.GetGaps() {
+			g.Vhost, g.Kind = cmp.Or(g.Vhost, in.vhost), cmp.Or(g.Kind, undo.KindQueue)
+		}
+		out.Kept, out.Gaps = append(out.Kept, a.GetKept()...), append(out.Gaps, a.GetGaps()...)
 	}
 	return out
 }
@@ -120,13 +210,13 @@ func (svc *undoService) awaitBins(ctx context.Context, access *cluster.Access, n
 	began, backoff := time.Now(), tasks.Backoff{Last: 250 * time.Millisecond}
 	var unheard bool
 	for before, progress := uint64(0), began; time.Since(progress) < binPatience; {
-		found, left := svc.waiting(ctx, n, time.Since(began), false), uint64(0)
-		for _, k := range found.Kept {
+		found, left := svc.waiting(ctx, keptScope{n.VHost.Name, n.Object()}, time.Since(began), false), uint64(0)
+		for _, k := range rowsOf(n, found.Kept) {
 			left += k.Waiting
 		}
 		unheard = q != nil && slices.Contains(found.UnreachableNodes, svc.broker.Cluster().NodeName(svc.broker.Leaders().LeaderOf(q)))
 		if left == 0 && !unheard && len(n.Shelves(access.State())) == 0 {
-			return found.Gaps, nil
+			return rowsOf(n, found.Gaps), nil
 		}
 		if left != before {
 			before, progress = left, time.Now()
@@ -142,13 +232,11 @@ func (svc *undoService) awaitBins(ctx context.Context, access *cluster.Access, n
 }
 
 func (svc *undoService) EraseKept(ctx context.Context, r *adminv1.EraseKeptRequest) (*adminv1.EraseKeptResponse, error) {
-	access, name, err := svc.open(ctx, r.GetVhost(), r.GetName())
+	access, name, err := svc.open(ctx, r.GetVhost(), r.GetKind(), r.GetName())
 	if err != nil {
 		return nil, err
-	} else if name.Queue == "" {
-		return nil, violation("name", "want the name of a queue")
 	}
-	if err = access.CheckQueue(auth.Configure, name.Queue); err == nil {
+	if err = checkKept(access, auth.Configure, name.Kind(), name.Object()); err == nil {
 		_, err = svc.awaitBins(ctx, access, name, func(uint64) error { return nil })
 	}
 	if err != nil && !errors.Is(err, errNotHandedOver) {
@@ -158,7 +246,7 @@ func (svc *undoService) EraseKept(ctx context.Context, r *adminv1.EraseKeptReque
 	if err := svc.broker.Cluster().NotifyStandby(ctx, meta.UndoErased, named); err != nil {
 		return nil, toStatus(err)
 	}
-	list, _ := svc.broker.Undo().Bins().List(ctx, keptUnder(name)) // what cannot be counted can still be erased
+	list, _ := svc.broker.Undo().Bins().List(ctx, func(n undo.Name) bool { return n == name }) // what cannot be counted can still be erased
 	out := &adminv1.EraseKeptResponse{}
 	for _, e := range list {
 		out.Messages += e.Messages

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,7 +20,6 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/undo"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -29,31 +29,38 @@ import (
 type undoing struct {
 	*undoService
 	undo.Selection
-	access *cluster.Access
-	name   undo.Name
-	to     string
-	dryRun bool
-	out    grpc.ServerStreamingServer[adminv1.RestoreKeptResponse]
-	totals adminv1.RestoreKeptResponse
+	access    *cluster.Access
+	name      undo.Name
+	to        string
+	elsewhere bool // to is not the object that the messages have left
+	dryRun    bool
+	out       grpc.ServerStreamingServer[adminv1.RestoreKeptResponse]
+	totals    adminv1.RestoreKeptResponse
 
 	protected bool // this call has given the target undo
 }
 
 // RestoreKept runs on the node that is asked, which knows the caller's rights.
 func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.ServerStreamingServer[adminv1.RestoreKeptResponse]) (err error) {
-	u := &undoing{undoService: svc, to: cmp.Or(r.GetTo(), r.GetName()), dryRun: r.GetDryRun(), out: out}
+	u := &undoing{undoService: svc, dryRun: r.GetDryRun(), out: out}
 	if u.Selection, err = selectionOf(r); err != nil {
 		return err
 	}
-	if u.access, u.name, err = svc.open(out.Context(), r.GetVhost(), r.GetName()); err != nil {
+	if u.access, u.name, err = svc.open(out.Context(), r.GetVhost(), r.GetKind(), r.GetName()); err != nil {
 		return err
+	}
+	u.totals.Kind = u.name.Kind()
+	u.to = cmp.Or(r.GetTo(), u.name.Object())
+	u.elsewhere = u.to != u.name.Object() || (r.GetTo() != "" && u.name.Kind() == undo.KindExchange)
+	if u.name.Kind() == undo.KindStream && hasConditions(r.GetFilter()) {
+		return violation("filter", "a stream is restored only as a whole")
 	}
 	if err := u.check(); err != nil {
 		return toStatus(err)
 	}
 	if err = u.run(out.Context()); errors.Is(err, undo.ErrBusy) {
 		return status.Error(codes.Aborted, err.Error())
-	} else if errors.Is(err, undo.ErrOvertaken) {
+	} else if errors.Is(err, undo.ErrOvertaken) || errors.Is(err, undo.ErrWouldDisplace) {
 		err = status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return recordsStatus(cmp.Or(err, u.tell(0))) // tells the counts after a failure too
@@ -61,24 +68,33 @@ func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.Serv
 
 func selectionOf(r *adminv1.RestoreKeptRequest) (undo.Selection, error) {
 	f, err := newMessageFilter(r.GetFilter())
-	s := undo.Selection{Reasons: r.GetReasons(), Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil()),
+	s := undo.Selection{Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil()),
 		Match: func(m *block.Record) bool { return f.match(m.RoutingKey, m.Properties, m.Body) }}
-	for i, reason := range s.Reasons {
-		if s.Reasons[i] = losses.KeptAs(reason); !slices.Contains(undo.Reasons, s.Reasons[i]) {
+	for _, reason := range r.GetReasons() {
+		kept := undo.ReasonsFor(reason)
+		s.Reasons = append(s.Reasons, kept...)
+		if why := neverKept[reason]; why != "" {
+			err = violation("reasons", "got %q, but %s", reason, why)
+		} else if kept == nil {
 			err = violation("reasons", "got %q, want some of %s", reason, strings.Join(undo.Reasons, ", "))
 		}
 	}
 	if len(s.Reasons) == 0 {
 		s.Reasons = slices.DeleteFunc(slices.Clone(undo.Reasons), func(reason string) bool { return reason == undo.Acknowledged })
 	}
-	if r.GetName() == "" {
-		err = violation("name", "want the name of a queue")
-	}
 	return s, err
 }
 
 func (u *undoing) check() error {
-	return cmp.Or(u.access.CheckRead(u.name.Queue), u.access.CheckQueue(auth.Write, u.to))
+	kind, object := u.name.Kind(), u.name.Object()
+	err := checkKept(u.access, auth.Read, kind, object)
+	if kind == undo.KindExchange { // see cluster.Access.DelayStore
+		err = cmp.Or(err, checkKept(u.access, auth.Configure, kind, object))
+	}
+	if u.elsewhere { // to write to a queue's name allows only its own messages
+		return cmp.Or(err, u.access.CheckQueue(auth.Write, u.to), u.access.CheckPublish(""))
+	}
+	return cmp.Or(err, checkKept(u.access, auth.Write, kind, object))
 }
 
 func (u *undoing) tell(waiting uint64) error {
@@ -93,29 +109,60 @@ func (u *undoing) warn(format string, args ...any) {
 }
 
 func (u *undoing) run(ctx context.Context) error {
-	revived, err := u.revive(ctx) // first, because publishers miss the bindings
+	was, err := u.revive(ctx)
 	if err != nil {
 		return err
 	}
+	// Publishers miss the bindings, so these come first. But new messages would take the offsets of a stream.
+	rebind := sync.OnceValue(func() bool { return was != nil && u.rebind(was) })
 	q, err := u.target()
+	if kind := u.name.Kind(); kind == undo.KindQueue || (kind == undo.KindExchange && err == nil) {
+		rebind()
+	}
 	if err != nil {
 		return err
 	}
+	err = u.fill(ctx, q)
+	if complete := rebind(); err != nil || !complete || u.access.State().Deleted(q.ID) {
+		return err
+	}
+	return u.broker.Undo().Bins().ForgetDefinitions(ctx, u.name)
+}
+
+// fill gives the selected messages to the result of target.
+func (u *undoing) fill(ctx context.Context, q *meta.Queue) error {
 	gaps, incomplete := u.awaitBins(ctx, u.access, u.name, u.tell)
 	if incomplete != nil && !errors.Is(incomplete, errNotHandedOver) {
 		return incomplete
 	}
 	for _, g := range gaps {
 		if !g.GetLast().AsTime().Before(u.Since) {
-			u.warn("%d messages of this queue cannot be brought back: %s", g.GetMessages(), g.GetCause())
+			u.warn("%d messages of this %s cannot be brought back: %s", g.GetMessages(), u.name.Kind(), g.GetCause())
 		}
 	}
+	var err error
+	switch {
+	case u.name.Kind() == undo.KindStream:
+		err = u.fillStream(ctx, q)
+	case u.toExchange():
+		err = u.fillExchange(ctx, q)
+	default:
+		err = u.deliver(ctx, func(list []block.Record) ([]bool, error) { return u.putBack(ctx, q, list) })
+	}
+	return cmp.Or(err, incomplete)
+}
+
+// deliver passes the selected messages to put while the caller has the rights, and reports the progress.
+func (u *undoing) deliver(ctx context.Context, put undo.Deliver) error {
 	restore := u.broker.Undo().Bins().Restore
 	if u.dryRun {
 		restore = u.broker.Undo().Bins().Preview
 	}
-	err = restore(ctx, u.name, u.Selection, func(list []block.Record) (confirmed []bool, err error) {
-		confirmed, err = u.putBack(ctx, q, list)
+	return restore(ctx, u.name, u.Selection, func(list []block.Record) ([]bool, error) {
+		if err := u.check(); err != nil {
+			return nil, err
+		}
+		confirmed, err := put(list)
 		for _, ok := range confirmed {
 			if ok {
 				u.totals.Restored++
@@ -123,18 +170,60 @@ func (u *undoing) run(ctx context.Context) error {
 		}
 		return confirmed, cmp.Or(err, u.tell(0))
 	})
-	if err = cmp.Or(err, incomplete); err == nil && revived && !u.access.State().Deleted(q.ID) {
-		err = u.broker.Undo().Bins().ForgetDefinitions(ctx, u.name)
+}
+
+func (u *undoing) toExchange() bool { return u.name.Kind() == undo.KindExchange && !u.elsewhere }
+
+// fillExchange gives delayed messages back to the store of their exchange.
+func (u *undoing) fillExchange(ctx context.Context, store *meta.Queue) error {
+	unroutable := 0
+	err := u.deliver(ctx, func(list []block.Record) ([]bool, error) {
+		if u.dryRun {
+			u.warn("a dry run cannot tell whether a binding will match each message; any other would stay kept")
+			u.totals.Restored += uint64(len(list))
+			return nil, nil
+		}
+		confirmed, n, err := u.access.PutBackDelayed(store, list)
+		unroutable += n
+		return confirmed, err
+	})
+	if err != nil || unroutable == 0 {
+		return err
+	}
+	return status.Errorf(codes.FailedPrecondition,
+		"%d messages stay kept, because no binding of exchange '%s' matches them: bind a queue and restore again, or restore to a queue",
+		unroutable, text(u.to))
+}
+
+func (u *undoing) fillStream(ctx context.Context, q *meta.Queue) error {
+	r := undo.StreamRestore{DryRun: u.dryRun, Progress: func(messages uint64) error {
+		u.totals.Restored += messages
+		if err := u.check(); err != nil {
+			return err
+		}
+		return u.tell(0)
+	}}
+	if q != nil {
+		r.To = u.access.StreamTarget(q)
+	}
+	err := u.broker.Undo().Bins().RestoreStreams(ctx, u.name, u.Selection, &r)
+	if r.Shifted {
+		u.warn("stream '%s' has had other messages, so the restored ones follow with new offsets, and the stored offsets are left out", u.to)
+	}
+	if r.Trimmed {
+		u.warn("the retention of stream '%s' may remove the oldest at once, so all stay kept too: to read those, restore to a stream without limits", u.to)
 	}
 	return err
+}
+
+// hasConditions reports whether f leaves out any message.
+func hasConditions(f *adminv1.MessageFilter) bool {
+	return len(f.GetHeaders()) > 0 || cmp.Or(f.GetRoutingKeyRegex(), f.GetBodyContains(), f.GetMessageId(), f.GetCorrelationId()) != ""
 }
 
 // putBack is the undo.Deliver of the call. The bins forget what it confirms, so no timer of q may
 // destroy that.
 func (u *undoing) putBack(ctx context.Context, q *meta.Queue, list []block.Record) (confirmed []bool, err error) {
-	if err := u.check(); err != nil {
-		return nil, err
-	}
 	var expire bool
 	if q != nil && len(list) > 0 {
 		if expire, err = u.disarm(ctx, q, list); err != nil {
@@ -194,44 +283,62 @@ func shortestExpiration(list []block.Record) (shortest int64, found bool) {
 	return shortest, found
 }
 
-// revive brings back a deleted queue, or its bindings if a client has declared it again. complete
-// says that its definition is not needed any more.
-func (u *undoing) revive(ctx context.Context) (complete bool, _ error) {
-	since, missing := u.Since, u.access.State().Queue(u.name.VHost.Name, u.to) == nil
-	if u.to != u.name.Queue || !missing && !slices.Contains(u.Reasons, undo.Deleted) {
-		return false, nil
+// revive declares a deleted object again, unless a client has done so. It returns what the object
+// was, or nil if no bindings are to be restored.
+func (u *undoing) revive(ctx context.Context) (*meta.Shelved, error) {
+	s, since := u.access.State(), u.Since
+	missing := s.Queue(u.name.VHost.Name, u.to) == nil
+	if u.toExchange() {
+		missing = s.Exchange(u.name.VHost.Name, u.to) == nil
+	}
+	if u.elsewhere || (!missing && !slices.Contains(u.Reasons, undo.Deleted)) {
+		return nil, nil
 	} else if missing {
 		since = time.Time{}
 	}
 	shelf, err := u.broker.Undo().Bins().Definition(ctx, u.name, since)
 	if shelf == nil || u.dryRun {
 		u.totals.Declared = missing && shelf != nil
-		return false, err
+		return nil, err
 	}
+	if missing {
+		if err := u.access.Revive(shelf); err != nil {
+			return nil, err
+		}
+		u.totals.Declared = true
+	}
+	return shelf.Shelved, nil
+}
+
+// rebind restores bindings. complete says that the definition is not needed any more.
+func (u *undoing) rebind(was *meta.Shelved) (complete bool) {
 	var failed []string
-	u.totals.Declared, u.totals.Bindings, failed, err = u.access.Revive(shelf)
+	u.totals.Bindings, failed = u.access.Rebind(was)
 	for _, why := range failed {
 		u.warn("%s", why)
 	}
-	return len(failed) == 0, err
+	return len(failed) == 0
 }
 
 // target returns the queue that gets the messages, unless it would destroy them. It is nil if a dry
 // run has not declared it.
 func (u *undoing) target() (*meta.Queue, error) {
+	if u.dryRun && u.totals.Declared {
+		return nil, nil
+	}
+	if u.toExchange() {
+		return u.access.DelayStore(u.to, true)
+	}
 	q, err := findQueue(u.broker, u.name.VHost.Name, u.to)
 	switch {
-	case err != nil && u.dryRun && u.totals.Declared:
-		return nil, nil
 	case err != nil:
 		return nil, err
+	case u.name.Kind() == undo.KindStream && !q.IsStream():
+		return nil, status.Errorf(codes.FailedPrecondition, "'%s' is no stream: declare a stream with another name, and restore to that", text(u.to))
+	case u.name.Kind() == undo.KindStream:
+		return q, nil
 	case q.Exclusive || q.IsStream():
 		return nil, status.Errorf(codes.FailedPrecondition, "'%s' is exclusive or a stream: restore to another queue", text(u.to))
-	}
-	if u.to != u.name.Queue { // to write to a queue's name allows only its own messages
-		if err := u.access.CheckPublish(""); err != nil {
-			return nil, err
-		}
 	}
 	set := u.broker.SettingsOf(q)
 	if set.Expires > 0 {

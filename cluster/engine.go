@@ -95,13 +95,19 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.Clock = b.cluster.Clock()
 	o.Refilling = b.opts.Rejoining
 	o.Events.OnCondemned = func() { b.deleter.condemned(e) }
+	b.records.keepBooks(e, &o)
 	if q.IsStream() {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
 			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.Events.OnCondemned,
 			InOutage: b.cluster.InOutage, Charge: func(bytes int) { b.usage.chargeEngine(q.VHost, bytes) },
+			OnDeleted: streamLoss(e, o.Events), OnShelved: engineBin{&b.undo, e}.collectStream,
 			OwedGaps:  func() []uint32 { return owedGaps(b.applying.Load(), q.ID) },
 			JoinsData: func() bool { return b.Adopted(upgrade.JoinedData) },
 			HasRoom:   func() bool { return q.VHost == "" || hasFullRoom(b, q.VHost) }})
+		if q.Shelved != nil {
+			e.shelved.Store(true)
+			e.stream.Shelve()
+		}
 		return e
 	}
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Lasts(meta.ThroughRestart), q.AutoDelete
@@ -148,11 +154,12 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		}
 	case meta.RoleShelf:
 		o.Settings.Frozen, o.Router.DeadLetter = true, nil // nothing may leave before Shelve
+		o.Delays = q.Shelved.Exchange != nil
 		e.shelved.Store(true)
 	case meta.RoleHistory: // its discards are not counted
 	case meta.RoleDelay:
 		o.Delays = true
-		o.Router.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
+		o.Router.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l, &e.shelved) }
 	case meta.RoleSession: // on an older node, each reconnect of the client would count
 		o.Host.Lenient = func() bool { return !b.serves() || !b.State().Knows(meta.FeatureSessionLimits) }
 		fallthrough
@@ -165,7 +172,6 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Observer = witnessed{b, w, q, o.Observer}
 		o.Events.OnConsumed = func(r queue.Range) { w.Consumed(q.VHost, q.Name, r.First, r.Last) }
 	}
-	b.records.keepBooks(e, &o)
 	e.queue = queue.New(o)
 	if q.Shelved != nil {
 		e.queue.Shelve()

@@ -166,10 +166,11 @@ func (a *Access) DeleteExchange(name string, ifUnused bool) error {
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
-	if x, err := a.broker.finder.exchange(r); x == nil {
+	x, err := a.broker.finder.exchange(r)
+	if x == nil {
 		return err
 	}
-	_, err := a.propose(meta.DeleteExchange{VHost: a.vhost, Name: r.name, IfUnused: ifUnused})
+	_, err = a.propose(meta.DeleteExchange{VHost: a.vhost, Name: r.name, IfUnused: ifUnused, Shelve: a.ExchangeUndoAge(x).Milliseconds()})
 	if errors.Is(err, meta.ErrNoExchange) { // another delete was faster
 		return a.broker.finder.catchUp(r)
 	}

@@ -54,6 +54,15 @@ func (rs *Records) keepBooks(e *engine, o *queue.Options) {
 	}
 }
 
+// streamLoss returns the stream.Options.OnDeleted of e. keepBooks has set the events.
+func streamLoss(e *engine, events queue.Events) func(uint64) {
+	return func(n uint64) {
+		if !e.def.Hidden() && e.settings.Load().Role != queue.Copy { // the primary reports for a copy
+			events.OnLoss(queue.ExitDeleted, n, nil)
+		}
+	}
+}
+
 // lossSource caches a result of explainLoss.
 type lossSource struct {
 	how queue.Exit
@@ -102,6 +111,11 @@ func explainLoss(s *meta.State, q *meta.Queue, set *policy.Settings, how queue.E
 		}
 	case queue.ExitPurged, queue.ExitRemoved, queue.ExitDeleted:
 		from.Status, leftover = losses.Requested, true
+		if from.VHost.Name == "" {
+			from.Cause = fmt.Sprintf("its virtual host '%s' was deleted", q.VHost)
+		} else if q.IsStream() {
+			from.Cause = losses.StreamDeleted
+		}
 	case queue.ExitQueueExpired:
 		cause("expires", set.Expires)
 		leftover = true

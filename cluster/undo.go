@@ -7,12 +7,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/quota"
-	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/undo"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
 // Undo is a node's part of the policy keys undo and replay. Its bins keep the messages that leave
@@ -36,10 +38,10 @@ func (u *Undo) open(rs *Records, hasRoom func(vhost string) bool) {
 		DiskAlarm:  func(node string) bool { return slices.Contains(u.cluster.Alarms()[node], "disk") },
 		Leads:      func() bool { return rs.Leader() == u.opts.NodeID },
 		HasRoom:    hasRoom,
+		Clock:      u.cluster.Clock,
 		OnRestored: func(n undo.Name, reason string, stored time.Time, messages uint64) {
 			if reason != undo.Acknowledged {
-				at := losses.Place{VHost: n.VHost, Kind: losses.Queue, Name: n.Queue}
-				rs.losses.Restored(at, reason, stored, messages)
+				rs.losses.Restored(n.Place(), reason, stored, messages)
 			}
 		},
 	})
@@ -89,9 +91,34 @@ func MayKeep(q *meta.Queue) bool {
 	return q.Role() == meta.RoleOrdinary && !q.IsStream() && !q.Exclusive && !q.AutoDelete && !reserved(q.Name)
 }
 
+// mayShelve reports whether undo applies to the deletion of q.
+func mayShelve(s *meta.State, q *meta.Queue) bool {
+	return MayKeep(q) || (q.IsStream() && !q.Hidden() && widerUndo(s))
+}
+
+// widerUndo reports whether undo covers streams and delaying exchanges.
+func widerUndo(s *meta.State) bool {
+	return upgrade.WiderUndo.In(s) && s.MayStore(meta.FeatureMoreShelves)
+}
+
+// ExchangeUndoAge returns how long undo would keep x and its delayed messages after a deletion, or 0.
+// Only the defaults decide that.
+func (a *Access) ExchangeUndoAge(x *meta.Exchange) time.Duration {
+	s := a.State()
+	store := s.AnyQueue(x.VHost, x.StoreName())
+	if x.Type != exchange.Delayed || x.AutoDelete || store == nil || !widerUndo(s) || a.context().Value(foreverKey{}) != nil {
+		return 0
+	}
+	set := a.broker.SettingsOf(store)
+	if set.Frozen {
+		return 0
+	}
+	return UndoAge(a.broker.policies.withUndoDefaults(s, store, set))
+}
+
 // withUndo completes the settings of q by the defaults and by its guard.
 func (p *policies) withUndo(s *meta.State, q *meta.Queue, set *policy.Settings) *policy.Settings {
-	if !MayKeep(q) || !s.MayStore(meta.FeatureUndo) {
+	if !mayShelve(s, q) || !s.MayStore(meta.FeatureUndo) {
 		return set
 	}
 	set = p.withUndoDefaults(s, q, set)
@@ -110,6 +137,9 @@ func (p *policies) withUndoDefaults(s *meta.State, q *meta.Queue, set *policy.Se
 			defaults, _ := policy.ParseUndoDefaults(from.Value) // an invalid one is from an earlier release, and has no effect
 			undoAge, replayAge = cmp.Or(undoAge, defaults[policy.KeyUndo]), cmp.Or(replayAge, defaults[policy.KeyReplay])
 		}
+	}
+	if q.IsStream() {
+		replayAge = ""
 	}
 	if undoAge = cmp.Or(undoAge, p.defaultUndo); undoAge == "" && replayAge == "" {
 		return set
@@ -144,13 +174,13 @@ func addUndoSettings(list []Setting, set *policy.Settings) []Setting {
 
 type foreverKey struct{}
 
-// Forever returns a context in which Access.DeleteQueue keeps nothing.
+// Forever returns a context in which Access.DeleteQueue and DeleteExchange keep nothing.
 func Forever(ctx context.Context) context.Context { return context.WithValue(ctx, foreverKey{}, true) }
 
 // deletionOf returns the command that deletes q, and leaves a shelf if undo applies.
 func (b *Broker) deletionOf(q *meta.Queue) meta.DeleteQueue {
 	c := meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}
-	if MayKeep(q) {
+	if mayShelve(b.State(), q) {
 		if set := b.SettingsOf(q); set.Undo && !set.Frozen {
 			c.Shelve = ageOf(set.UndoAge).Milliseconds()
 		}
@@ -165,15 +195,18 @@ type engineBin struct {
 }
 
 func (e engineBin) name() undo.Name {
-	vhost, name := e.engine.def.VHost, e.engine.def.Name
-	if was := e.engine.def.Shelved; was != nil {
-		vhost, name = was.VHost, was.Name
+	n := undo.NameOf(e.undo.applying.Load(), e.engine.def)
+	if !n.VHost.Owns(e.engine.def.ID) { // the queue is of an earlier vhost, and about to end
+		n.VHost.ID = e.engine.def.ID
 	}
-	identity := e.undo.applying.Load().VHostIdentity(vhost)
-	if !identity.Owns(e.engine.def.ID) { // the queue is of an earlier vhost, and about to end
-		identity.ID = e.engine.def.ID
+	return n
+}
+
+// collectStream implements stream.Options.OnShelved.
+func (e engineBin) collectStream(shelf stream.Caller) {
+	if !e.undo.opts.Rejoining {
+		e.undo.bins.CollectStream(e.name(), e.engine.def.ID, shelf)
 	}
-	return undo.Name{VHost: identity, Queue: name}
 }
 
 func (e engineBin) Collect(q *queue.Queue) {

@@ -69,7 +69,7 @@ func (g *UndoGuards) plan(c SettingsChange) (begin, end []meta.Command) {
 		return nil, nil
 	}
 	for _, q := range c.queues(s) {
-		if q == nil || !MayKeep(q) {
+		if q == nil || !mayShelve(s, q) {
 			continue
 		}
 		changed := *q

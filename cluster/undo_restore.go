@@ -9,41 +9,105 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/republish"
+	"github.com/brokerd/brokerd/cluster/undo"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// Revive declares the queue that a shelf was, unless the name is in use, and adds its bindings. It
-// counts the new ones, and describes those that fail.
-func (a *Access) Revive(shelf *meta.Queue) (declared bool, bound uint32, failed []string, _ error) {
+// Revive declares the queue, the stream or the exchange that a shelf was.
+func (a *Access) Revive(shelf *meta.Queue) error {
 	was := shelf.Shelved
-	if declared = a.State().Queue(a.vhost, was.Name) == nil; declared {
-		args, err := wire.ParseTable(shelf.Arguments)
-		if kind := shelf.StorageType(); declaredType(args) != kind { // it has been converted
-			args = args.Set(argQueueType, wire.String(kind))
-		}
-		if err == nil {
-			_, err = a.DeclareQueue(QueueSpec{Name: was.Name, Durable: shelf.Durable, Arguments: args, Classic: true, Restored: true})
-		}
-		if err != nil {
-			return false, 0, nil, err
-		}
+	if was.Exchange != nil {
+		return a.reviveExchange(was.Exchange, shelf.Group != 0)
 	}
+	args, err := wire.ParseTable(shelf.Arguments)
+	if err != nil {
+		return err
+	}
+	if kind := shelf.StorageType(); declaredType(args) != kind { // it has been converted
+		args = args.Set(argQueueType, wire.String(kind))
+	}
+	_, err = a.DeclareQueue(QueueSpec{Name: was.Name, Durable: shelf.Durable, Arguments: args, Classic: true, Restored: true})
+	return err
+}
+
+func (a *Access) reviveExchange(x *meta.Exchange, replicated bool) error {
+	args, _ := wire.ParseTable(x.Arguments) // checked when it was declared
+	err := a.DeclareExchange(ExchangeSpec{Name: x.Name, Type: x.Type, Durable: x.Durable, Internal: x.Internal, Arguments: args})
+	if err != nil {
+		return err
+	}
+	if store := a.State().AnyQueue(a.vhost, x.StoreName()); store != nil && store.Group == 0 && replicated {
+		return a.ConvertExchange(a.context(), x.Name, typeQuorum)
+	}
+	return nil
+}
+
+// Rebind adds the bindings of a shelf. It counts the new ones, and describes those that fail.
+func (a *Access) Rebind(was *meta.Shelved) (bound uint32, failed []string) {
 	for _, b := range was.Bindings {
 		if a.State().Binding(b) != nil {
 			continue
 		}
+		bind := a.BindQueue
+		if b.DestinationKind == meta.ToExchange {
+			bind = a.BindExchange
+		}
 		args, _ := wire.ParseTable(b.Arguments) // checked when it was bound
-		if err := a.BindQueue(BindingSpec{Source: b.Source, Destination: was.Name, RoutingKey: b.RoutingKey, Arguments: args}); err != nil {
+		if err := bind(BindingSpec{Source: b.Source, Destination: b.Destination, RoutingKey: b.RoutingKey, Arguments: args}); err != nil {
 			failed = append(failed, fmt.Sprintf("the binding from exchange '%s' with key '%s' is missing: %v", b.Source, b.RoutingKey, err))
 		} else {
 			bound++
 		}
 	}
-	return declared, bound, failed, nil
+	return bound, failed
+}
+
+// PutBackDelayed is an undo.Deliver for the store of a delaying exchange. The messages fall due at
+// their former times. It leaves out those for which the exchange has no route, and counts them.
+func (a *Access) PutBackDelayed(store *meta.Queue, list []block.Record) (confirmed []bool, unroutable int, _ error) {
+	name, _ := store.StoreOf()
+	var routable []block.Record
+	var places []int
+	for i := range list {
+		if a.broker.sender.RoutesWhenDue(a.vhost, name, &list[i]) {
+			routable, places = append(routable, list[i]), append(places, i)
+		}
+	}
+	stored, err := a.putBack(store, routable, func(r *block.Record, now int64) error {
+		due := r.Deadline
+		err := republish.Renew(r, now)
+		r.Deadline = due
+		return err
+	})
+	confirmed = make([]bool, len(list))
+	for i, ok := range stored {
+		confirmed[places[i]] = ok
+	}
+	return confirmed, len(list) - len(routable), err
+}
+
+// StreamTarget returns the stream q as the target of a restore, which a's quotas apply to.
+func (a *Access) StreamTarget(q *meta.Queue) undo.StreamTarget {
+	var client quota.Client
+	call := func(r stream.Request) (stream.Response, error) {
+		for _, run := range r.Runs {
+			if err := a.admitKept(&client, &block.Block{Records: run.Records, Count: run.Count, Bodies: int64(len(run.Records))}); err != nil {
+				return stream.Response{}, err
+			}
+		}
+		h := a.broker.leaders.StreamHandle(q)
+		if h == nil {
+			return stream.Response{}, a.QueueError(queue.ErrGone, q.Name)
+		}
+		answer, err := h.Call(r)
+		return answer, a.QueueError(err, q.Name)
+	}
+	return undo.StreamTarget{Call: call, Limits: streamSettings(a.broker.SettingsOf(q))}
 }
 
 // putBackTime bounds the wait of PutBack for its confirms. The caller's leaving does not end it,
@@ -54,13 +118,27 @@ const putBackTime = time.Minute
 // TTLs start anew. Unless expire is set, their own expiration has no effect in q. Deduplication lets
 // them pass, and a full queue refuses them.
 func (a *Access) PutBack(q *meta.Queue, list []block.Record, expire bool) (confirmed []bool, err error) {
+	return a.putBack(q, list, func(r *block.Record, now int64) error {
+		err := republish.Renew(r, now)
+		if !expire {
+			r.Deadline = 0
+		}
+		r.Flags |= block.Resent | block.Redelivered
+		return err
+	})
+}
+
+// renewal makes a kept record one that enters a queue at a time in Unix milliseconds.
+type renewal func(r *block.Record, now int64) error
+
+func (a *Access) putBack(q *meta.Queue, list []block.Record, renew renewal) (confirmed []bool, err error) {
 	h := a.Handle(q)
 	receipt := queue.NewReceipt(0, uint64(len(list)))
 	h.Touch()
 	var client quota.Client
 	for err == nil && len(confirmed) < len(list) && receipt.Result() == queue.Stored {
 		p := &queue.Publication{}
-		if err = a.packKept(p, list, len(confirmed), a.Quotas().Slice(), expire); err == nil {
+		if err = a.packKept(p, list, len(confirmed), a.Quotas().Slice(), renew); err == nil {
 			err = a.admitKept(&client, &p.Block)
 		}
 		if err == nil {
@@ -90,20 +168,17 @@ func (a *Access) PutBack(q *meta.Queue, list []block.Record, expire bool) (confi
 }
 
 // packKept gives p the records of list from an index on, as far as they fit.
-func (a *Access) packKept(p *queue.Publication, list []block.Record, from int, most quota.Slice, expire bool) error {
+func (a *Access) packKept(p *queue.Publication, list []block.Record, from int, most quota.Slice, renew renewal) error {
 	b, now := &p.Block, a.Clock().Now()
 	if len(list[from].Body) < block.LargeBody {
 		b.Records = block.GetArena(block.TargetLen)
 	}
 	for i := from; i < len(list) && b.Fits(&list[i]) && (most.Bytes == 0 || b.Count < int(most.Messages) && b.Size() < int(most.Bytes)); i++ {
 		r := &list[i]
-		if err := republish.Renew(r, now); err != nil {
+		if err := renew(r, now); err != nil {
 			return err
 		}
-		if !expire {
-			r.Deadline = 0
-		}
-		if r.Flags |= block.Resent | block.Redelivered; len(r.Body) >= block.LargeBody {
+		if len(r.Body) >= block.LargeBody {
 			r.Body = slices.Clone(r.Body) // or the queue would hold on to all that was read with it
 		}
 		b.Append(r)

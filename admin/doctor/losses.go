@@ -46,8 +46,20 @@ func (d *diagnosis) lostMessages() {
 			Finding:  fmt.Sprintf("%s '%s' has lost messages: %s", l.GetKind(), l.GetName(), l.GetReason()),
 			Evidence: fmt.Sprintf("%d in the last %.0f minutes%s", l.GetMessages(), LossWindow.Minutes(), lossDetails(l)),
 			Remedy: cmp.Or(lossRemedies[l.GetReason()], "add consumers, raise the limit, or give the queue a dead-letter exchange") +
-				"; or accept the loss (brokerctl losses intend)"})
+				"; or accept the loss (brokerctl losses intend)" + restoreRemedy(l)})
 	}
+}
+
+// restoreRemedy ends with the command, if there is one, so that it can be pasted.
+func restoreRemedy(l *adminv1.LostMessages) string {
+	r, note := l.GetRestore(), l.GetRestoreNote()
+	if r == nil {
+		return "; there is no restore: " + note
+	}
+	if note != "" {
+		note = " (" + note + ")"
+	}
+	return fmt.Sprintf("; once the cause is gone, bring back %d messages%s: %s", r.GetMessages(), note, r.GetCommand())
 }
 
 func lossDetails(l *adminv1.LostMessages) (s string) {

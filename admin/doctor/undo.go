@@ -24,14 +24,14 @@ func (d *diagnosis) undoGaps() {
 	}
 	for _, g := range d.Broker.Undo().Bins().Gaps() {
 		if time.Since(g.Last) < undoWindow {
-			d.found(warning, &adminv1.Finding{Vhost: g.VHost.Name, Object: g.Queue,
-				Finding:  fmt.Sprintf("messages that left queue '%s' cannot be brought back", g.Queue),
+			d.found(warning, &adminv1.Finding{Vhost: g.VHost.Name, Object: g.Object(),
+				Finding:  fmt.Sprintf("messages that left %s '%s' cannot be brought back", g.Kind(), g.Object()),
 				Evidence: fmt.Sprintf("%d messages: %s", g.Messages, g.Cause), Remedy: "give them more room, or shorten undo and replay"})
 		}
 	}
 	for _, e := range d.Broker.Undo().Bins().Waiting(func(undo.Name) bool { return true }, time.Now().Add(-undoWindow)) {
-		d.found(warning, &adminv1.Finding{Vhost: e.VHost.Name, Object: e.Queue,
-			Finding:  fmt.Sprintf("messages that left queue '%s' are not stored for undo yet", e.Queue),
+		d.found(warning, &adminv1.Finding{Vhost: e.VHost.Name, Object: e.Object(),
+			Finding:  fmt.Sprintf("messages that left %s '%s' are not stored for undo yet", e.Kind(), e.Object()),
 			Evidence: fmt.Sprintf("%d messages (%s) have waited for over %v", e.Messages, e.Reason, undoWindow), Remedy: "start the nodes that are down, or free disk space or memory"})
 	}
 }

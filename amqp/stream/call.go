@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"math"
@@ -89,6 +88,8 @@ func (s *Stream) serve(r Request) (a Response, err error) {
 		a.Runs, a.Offset, err = s.read(r)
 	case OpRestore:
 		err = s.restore(r)
+	case OpAppendCopy:
+		a.Offset, a.Found, err = s.appendCopy(r)
 	case OpSteppedDown:
 		s.steppedDown(r.Name, r.Member)
 	default:
@@ -274,10 +275,7 @@ func (s *Stream) restore(r Request) error {
 		}
 		defer func() { s.open = nil }() // a publication's states must follow those stored here
 		for _, b := range blocks {
-			for len(b.Records) > 0 && b.First < s.next { // an earlier attempt has stored it
-				n := Span(b.Records)
-				b.First, b.Count, b.Records = b.First+n, b.Count-uint32(n), b.Records[lenOf(b.Records, 1):]
-			}
+			b = restOf(b, s.next) // an earlier attempt has stored the others
 			if b.First > s.next {
 				return refusef("offset %d cannot be restored: the stream continues at %d", b.First, s.next)
 			}
@@ -288,11 +286,7 @@ func (s *Stream) restore(r Request) error {
 				s.submitGap(uint64(b.Count), max(b.Time, s.time))
 				continue
 			}
-			records, time := bytes.Clone(b.Records), max(b.Time, s.time)
-			for pos := 0; pos < len(records); pos += block.RecordLen(records[pos:]) {
-				block.ShiftTimes(records[pos:], time-b.Time)
-			}
-			s.submit(addition{records: records, offsets: uint64(b.Count)}, time)
+			s.submitCopy(b)
 		}
 		return s.restoreNames(r.Offsets, r.Publishers)
 	})

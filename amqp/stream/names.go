@@ -55,6 +55,14 @@ func (t *names) add(name string) *named {
 	return n
 }
 
+func (t *names) clone() names {
+	c := names{byName: make(map[string]*named, len(t.byName)), last: t.last}
+	for name, n := range t.byName {
+		c.byName[name] = new(*n)
+	}
+	return c
+}
+
 func (t *names) list() (list []Named) {
 	for _, n := range t.byName {
 		list = append(list, n.Named)

@@ -56,6 +56,11 @@ const (
 	// OpSwapOffset stores Offset under Name if the stored offset is From.Offset. A missing one counts
 	// as 0. -> Offset, the one that is stored afterwards.
 	OpSwapOffset
+	// OpAppendCopy appends Runs of another stream, which cover that up to Offset. Each message is
+	// appended once, because the publisher Name stores how far the copy is. The messages keep their
+	// offsets and times unless other messages have come first. If they do, the missing ones of
+	// Offsets are stored. -> Offset, where the copy continues; Found, if the offsets are the same.
+	OpAppendCopy
 )
 
 // Request is the argument of Caller.Call.

@@ -29,6 +29,11 @@ type Options struct {
 
 	OnCondemned func()      // see queue.Options
 	InOutage    func() bool // likewise
+	// OnDeleted, if set, is told how many messages go with the stream. It must not block.
+	OnDeleted func(messages uint64)
+	// OnShelved is needed for Shelve. It must not block. OpList must be its first request, because
+	// that waits for the writes in flight.
+	OnShelved func(Caller)
 	// Charge, if set, is told how the bytes of stored offsets and named publishers change. It must
 	// not block.
 	Charge func(bytes int)
@@ -53,6 +58,8 @@ type Stream struct {
 	first  atomic.Uint64
 	maxAge atomic.Int64
 	paused atomic.Bool // likewise settings.Paused
+
+	shelf atomic.Pointer[Stream] // see Shelve
 
 	mu       sync.Mutex // guards the rest, and orders the calls of Log.Submit
 	ended    error      // queue.ErrGone or queue.ErrUnavailable; nil while the engine runs
@@ -209,7 +216,12 @@ func (s *Stream) Resume() {}
 
 // Drop implements queue.Handle.
 func (s *Stream) Drop() {
-	if s.end(queue.ErrGone, false) {
+	status, _ := s.Status() // end tells whether the engine runs
+	ran := s.end(queue.ErrGone, false)
+	if ran {
+		s.reportDeleted(uint64(status.Ready))
+	}
+	if ran || s.endShelf() {
 		s.opts.Log.DropQueue(s.opts.ID)
 	}
 }
@@ -218,6 +230,7 @@ func (s *Stream) Drop() {
 // receive Cancelled, and later calls fail with queue.ErrUnavailable.
 func (s *Stream) StepDown() {
 	s.end(queue.ErrUnavailable, false)
+	s.endShelf()
 	s.working.Wait()
 }
 
@@ -231,6 +244,7 @@ func (s *Stream) Retire() {
 func (s *Stream) Stop() {
 	s.FlushGone()
 	s.end(queue.ErrUnavailable, true)
+	s.endShelf()
 	s.working.Wait()
 }
 
@@ -241,6 +255,12 @@ func (s *Stream) end(why error, silent bool) bool {
 	if s.ended != nil {
 		return false
 	}
+	s.endLocked(why, silent)
+	return true
+}
+
+// endLocked ends an engine that runs. mu is held.
+func (s *Stream) endLocked(why error, silent bool) {
 	s.ended, s.silent = why, silent
 	close(s.done)
 	s.chargeNames()
@@ -250,7 +270,6 @@ func (s *Stream) end(why error, silent bool) bool {
 	}
 	stopTimer(&s.saveTimer)
 	stopTimer(&s.retention.timer)
-	return true
 }
 
 func stopTimer(t **time.Timer) {

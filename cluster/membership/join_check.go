@@ -59,7 +59,7 @@ func (c *Cluster) Unoccupied() error {
 		found.add("queue", q.Name, !q.Exclusive)
 	}
 	for _, n := range undo.Names(s) {
-		found.add("undo bin", n.Queue, true)
+		found.add("undo bin", n.Object(), true)
 	}
 	for x := range s.Exchanges() {
 		found.add("exchange", x.Name, !strings.HasPrefix(x.Name, ownPrefix))

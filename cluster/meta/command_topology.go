@@ -19,6 +19,8 @@ type DeclareExchange struct {
 type DeleteExchange struct {
 	VHost, Name string
 	IfUnused    bool
+	// Shelve is DeleteQueue.Shelve for the delayed messages of the exchange, if it has a store for them.
+	Shelve int64
 }
 
 // DeclareQueue creates a queue, or returns the existing one for the caller to compare. Queue.ID is
@@ -99,7 +101,11 @@ func (c DeleteExchange) apply(t *txn) (Result, error) {
 	if c.IfUnused && anyUnder(t.bindings, key(c.VHost, c.Name)) {
 		return Result{}, &NameError{Err: ErrExchangeInUse, VHost: c.VHost, Name: c.Name}
 	}
-	t.drop(x)
+	if store, ok := find(t.queues, x.VHost, x.StoreName()); ok && c.Shelve != 0 && store.Role() == RoleDelay {
+		t.shelveExchange(x, store, c.Shelve)
+	} else {
+		t.drop(x)
+	}
 	return Result{}, nil
 }
 

@@ -57,7 +57,7 @@ func (c DeclareExchange) encode() *metav1.Command {
 
 func (c DeleteExchange) encode() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_DeleteExchange{DeleteExchange: &metav1.DeleteExchange{
-		Vhost: []byte(c.VHost), Name: []byte(c.Name), IfUnused: c.IfUnused,
+		Vhost: []byte(c.VHost), Name: []byte(c.Name), IfUnused: c.IfUnused, Shelve: c.Shelve,
 	}}}
 }
 
@@ -207,7 +207,7 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return DeclareExchange{*decodeExchange(k.DeclareExchange), k.DeclareExchange.GetGroup()}, nil
 	case *metav1.Command_DeleteExchange:
 		c := k.DeleteExchange
-		return DeleteExchange{VHost: string(c.GetVhost()), Name: string(c.GetName()), IfUnused: c.GetIfUnused()}, nil
+		return DeleteExchange{VHost: string(c.GetVhost()), Name: string(c.GetName()), IfUnused: c.GetIfUnused(), Shelve: c.GetShelve()}, nil
 	case *metav1.Command_DeclareQueue:
 		return DeclareQueue{*decodeQueue(k.DeclareQueue)}, nil
 	case *metav1.Command_SetQueueArguments:

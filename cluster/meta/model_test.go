@@ -481,7 +481,7 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 	case 8, 9, 10, 11:
 		return DeclareExchange{Exchange: Exchange{VHost: vhost(), Name: x(), AutoDelete: rapid.Bool().Draw(t, "auto-delete"), Owner: maybeOwner()}}
 	case 12:
-		return DeleteExchange{vhost(), x(), rapid.Bool().Draw(t, "if-unused")}
+		return DeleteExchange{VHost: vhost(), Name: x(), IfUnused: rapid.Bool().Draw(t, "if-unused")}
 	case 13, 14, 15:
 		d := Queue{VHost: vhost(), Name: q(), Owner: maybeOwner(), Leader: node(), Durable: rapid.Bool().Draw(t, "durable")}
 		if d.Owner != (Owner{}) {

@@ -20,6 +20,10 @@ type Shelved struct {
 	VHost, Name string
 	Bindings    []*Binding
 	Age         int64 // see DeleteQueue.Shelve
+	Stream      bool
+	// Exchange is set if the queue held its delayed messages. Name and Bindings are then those of the
+	// exchange.
+	Exchange *Exchange
 }
 
 // UndoDefaults is the name of the global parameter, and the component and name of a vhost's, that
@@ -38,9 +42,21 @@ func (q *Queue) Hidden() bool { return q.HoldsRecords() || q.Shelved != nil }
 
 // shelve deletes q and leaves a shelf.
 func (t *txn) shelve(q *Queue, age int64) {
+	bindings := under(t.bindingsTo, key(q.VHost, ToQueue.key(), q.Name))
+	t.replaceByShelf(q, &Shelved{VHost: q.VHost, Name: q.Name, Bindings: bindings, Age: age, Stream: q.IsStream()})
+}
+
+// shelveExchange deletes x, and leaves a shelf in place of its store.
+func (t *txn) shelveExchange(x *Exchange, store *Queue, age int64) {
+	bindings := append(under(t.bindings, key(x.VHost, x.Name)), under(t.bindingsTo, key(x.VHost, ToExchange.key(), x.Name))...)
+	t.drop(x)
+	t.replaceByShelf(store, &Shelved{VHost: x.VHost, Name: x.Name, Bindings: bindings, Age: age, Exchange: x})
+}
+
+func (t *txn) replaceByShelf(q *Queue, was *Shelved) {
 	shelf := *q
 	shelf.VHost, shelf.Name, shelf.Type = "", shelfName(q.ID), TypeStore
-	shelf.Shelved = &Shelved{q.VHost, q.Name, under(t.bindingsTo, key(q.VHost, ToQueue.key(), q.Name)), age}
+	shelf.Shelved = was
 	t.drop(q)
 	t.putQueue(&shelf)
 }
@@ -89,7 +105,10 @@ func (s *Shelved) encode() *metav1.Shelved {
 	if s == nil {
 		return nil
 	}
-	m := &metav1.Shelved{Vhost: []byte(s.VHost), Name: []byte(s.Name), Age: s.Age}
+	m := &metav1.Shelved{Vhost: []byte(s.VHost), Name: []byte(s.Name), Age: s.Age, Stream: s.Stream}
+	if s.Exchange != nil {
+		m.Exchange = s.Exchange.encode()
+	}
 	for _, b := range s.Bindings {
 		m.Bindings = append(m.Bindings, b.encode())
 	}
@@ -100,7 +119,10 @@ func decodeShelved(m *metav1.Shelved) *Shelved {
 	if m == nil {
 		return nil
 	}
-	s := &Shelved{VHost: string(m.GetVhost()), Name: string(m.GetName()), Age: m.GetAge()}
+	s := &Shelved{VHost: string(m.GetVhost()), Name: string(m.GetName()), Age: m.GetAge(), Stream: m.GetStream()}
+	if x := m.GetExchange(); x != nil {
+		s.Exchange = decodeExchange(x)
+	}
 	for _, b := range m.GetBindings() {
 		s.Bindings = append(s.Bindings, decodeBinding(b))
 	}

@@ -79,6 +79,7 @@ const (
 	FeatureLegacyKeys    Feature = 18 // the policy keys queue-master-locator, shards-per-node and routing-key
 	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby
 	FeatureKeptCopies    Feature = 18 // PairNotes, and the requests by which a standby hands back
+	FeatureMoreShelves   Feature = 18 // stored; shelves of streams and of delayed messages, and stream.OpAppendCopy
 	FeatureRedo          Feature = 18 // stored; the redo records of package store
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
 )
@@ -238,6 +239,8 @@ func versionOf(c Command) uint32 {
 		n.when(c.Queue.RetainsNothing(), FeatureWills)
 	case DeleteQueue:
 		n.when(c.Shelve != 0, FeatureUndo)
+	case DeleteExchange:
+		n.when(c.Shelve != 0, FeatureMoreShelves)
 	case SetQueueArguments:
 		n.always(FeatureMQTT)
 		n.arguments(c.Arguments)

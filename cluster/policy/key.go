@@ -163,7 +163,7 @@ var known = []key{
 	{"shards-per-node", "", all, inert | missing, policyFirst, amount, nil},
 	{"routing-key", "", all, inert | missing, policyFirst, name, nil},
 	{"history", "", all, forOperators, operatorFirst, historyAge, nil},
-	{KeyUndo, "", classic | quorum, forOperators, operatorFirst, keptAge,
+	{KeyUndo, "", queues, forOperators, operatorFirst, keptAge,
 		func(s *Settings, v value) { s.UndoAge = v.text }},
 	{KeyReplay, "", classic | quorum, forOperators, operatorFirst, keptAge,
 		func(s *Settings, v value) { s.ReplayAge = v.text }},

@@ -123,8 +123,8 @@ func compile(p *meta.Policy) (c *compiled, problems []error) {
 	for _, s := range settings {
 		c.keys |= 1 << s.key
 		c.unfit |= skippedByRabbitMQ[keys[s.key].name]
-		// Adding undo to a policy must not take that policy from streams.
-		if k := &keys[s.key]; k.targets&queues != 0 && k.name != KeyUndo && k.name != KeyReplay {
+		// Adding replay to a policy must not take that policy from streams.
+		if k := &keys[s.key]; k.targets&queues != 0 && k.name != KeyReplay {
 			c.foreign |= queues &^ k.targets
 		}
 	}

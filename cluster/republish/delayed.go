@@ -2,6 +2,7 @@ package republish
 
 import (
 	"strings"
+	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/exchange"
@@ -11,9 +12,13 @@ import (
 
 // RouteDue routes the messages of the delayed exchange name that have become due. The exchange's
 // internal queue calls it, and keeps the messages until every target has accepted them. It does not
-// block.
-func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch) {
+// block. shelved is set before the routes lose an exchange whose messages undo keeps.
+func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch, shelved *atomic.Bool) {
 	v := s.opts.Routes().VHost(vhost)
+	if shelved.Load() {
+		l.Failed(false)
+		return
+	}
 	if v == nil || v.Exchange(name) == nil {
 		l.Done()
 		return
@@ -52,6 +57,18 @@ func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch) {
 		}
 	}
 	s.Send(out, l)
+}
+
+// RoutesWhenDue reports whether a message of the delayed exchange name would reach a queue if it
+// were due now.
+func (s *Sender) RoutesWhenDue(vhost, name string, r *block.Record) bool {
+	v := s.opts.Routes().VHost(vhost)
+	m, err := due(r.Properties)
+	if err != nil || v == nil || v.Exchange(name) == nil {
+		return false
+	}
+	targets, _ := v.RouteMessage(nil, v.Exchange(name), m.forRouting(r))
+	return len(targets) > 0
 }
 
 // due negates the x-delay header, as RabbitMQ's plugin does, so that the message is not delayed

@@ -3,6 +3,7 @@ package republish
 import (
 	"bytes"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -35,7 +36,8 @@ func TestRouteDue(t *testing.T) {
 	})
 	done := 0
 	l := &queue.DeadLetterBatch{Records: []queue.DeadLetter{delayedMessage(wire.Field{Name: "x-delay", Value: wire.Int32(20)}), delayedMessage()}, Done: func() { done++ }}
-	d.RouteDue("/", "late", l)
+	var shelved atomic.Bool
+	d.RouteDue("/", "late", l, &shelved)
 	if done != 1 || len(q.got) != 2 {
 		t.Fatalf("done %d times with %d messages, want once with 2", done, len(q.got))
 	}
@@ -46,9 +48,16 @@ func TestRouteDue(t *testing.T) {
 			t.Errorf("message %d: x-delay %d, want %d; expires %d ms after its arrival, want 10", i, v.Int, want, q.got[i].Deadline-q.got[i].Arrived)
 		}
 	}
-	d.RouteDue("/", "deleted", l)
+	d.RouteDue("/", "deleted", l, &shelved)
 	if done != 2 || len(q.got) != 2 {
 		t.Errorf("messages of an exchange that was deleted: done %d times, %d messages", done, len(q.got))
+	}
+	shelved.Store(true)
+	kept := false
+	l.Failed = func(bool) { kept = true }
+	d.RouteDue("/", "deleted", l, &shelved)
+	if done != 2 || !kept {
+		t.Error("messages that fall due during the deletion are not left to undo")
 	}
 }
 

@@ -17,21 +17,10 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
-
-// Name identifies the queues that have had one name in a vhost.
-type Name struct {
-	VHost meta.VHostIdentity
-	Queue string
-}
-
-// Reasons are the names of the values of queue.KeptReason, in their order.
-var Reasons = []string{"rejected", "expired", "maxlen", "delivery_limit", "purged", Deleted, Acknowledged}
-
-// The reasons that get special treatment.
-const Deleted, Acknowledged = "deleted", "acknowledged"
 
 // The kinds of stream that hold no messages.
 const definitions, restored = "definitions", "restored"
@@ -39,6 +28,8 @@ const definitions, restored = "definitions", "restored"
 // Options connect Bins to their node. All fields but HasRoom must be set.
 type Options struct {
 	records.Options // without Room
+	// Clock returns the time by which the bins of deleted streams age.
+	Clock func() *clock.Clock
 	// Disk measures this node's disk.
 	Disk func() Disk
 	// DiskAlarm reports whether the node with an id has one.
@@ -63,6 +54,7 @@ type Bins struct {
 	lines lines
 
 	collecting sync.Map    // each *collection that runs
+	copying    sync.Map    // each *streamCollection that runs
 	watching   atomic.Bool // watch runs
 	wanted     atomic.Bool // Watch was called meanwhile, perhaps before the state had its bin
 
@@ -88,7 +80,7 @@ func (b *Bins) Totals() (kept, restored, missed uint64) {
 // bin is a stream that belongs to a Name.
 type bin struct {
 	Name
-	kind string // one of Reasons, definitions or restored
+	kind string // one of Reasons, definitions, restored, or a result of copyKind
 	def  *meta.Queue
 }
 
@@ -120,7 +112,7 @@ func (v bin) holdsMessages() bool { return v.kind != definitions && v.kind != re
 // Shelves returns the deleted queues with the name that still have messages for the bins.
 func (n Name) Shelves(s *meta.State) (list []*meta.Queue) {
 	for q := range s.Shelves() {
-		if q.Shelved.VHost == n.VHost.Name && q.Shelved.Name == n.Queue {
+		if of := NameOf(s, q); of.VHost.Name == n.VHost.Name && of.Queue == n.Queue {
 			list = append(list, q)
 		}
 	}
@@ -173,6 +165,9 @@ func (n Name) Age(s *meta.State) (age time.Duration) {
 	return age
 }
 
+// Known reports whether the name has a bin of any kind, or a shelf.
+func (n Name) Known(s *meta.State) bool { return len(binsIn(s, n.is))+len(n.Shelves(s)) > 0 }
+
 // Names returns the names that have a bin for messages, or a shelf.
 func Names(s *meta.State) (list []Name) {
 	seen := map[Name]bool{}
@@ -188,7 +183,7 @@ func Names(s *meta.State) (list []Name) {
 		}
 	}
 	for q := range s.Shelves() {
-		add(Name{s.VHostIdentity(q.Shelved.VHost), q.Shelved.Name})
+		add(NameOf(s, q))
 	}
 	return list
 }
@@ -236,7 +231,7 @@ func (b *Bins) miss(n Name, messages int, cause string) {
 	g.Messages, g.Last = g.Messages+uint64(messages), time.Now()
 	b.gaps = append(b.gaps[max(len(b.gaps)+1-maxGaps, 0):], g)
 	b.opts.Logger.Log(context.Background(), level, "messages that left a queue cannot be brought back",
-		"vhost", n.VHost.Name, "queue", n.Queue, "messages", messages, "cause", cause)
+		"vhost", n.VHost.Name, n.Kind(), n.Object(), "messages", messages, "cause", cause)
 }
 
 // Gaps returns what this node has given up lately.

@@ -64,7 +64,7 @@ func (c *collection) noteAges() {
 func (c *collection) step(ctx context.Context) (pause time.Duration, over bool) {
 	var err error
 	if c.done {
-		err = c.clearShelf(ctx)
+		err = c.clearShelf(ctx, c.name, c.engine.ID(), c.emptied)
 		over = err == nil
 	} else {
 		err = c.copyOrGiveWay(ctx)
@@ -89,7 +89,7 @@ func (c *collection) step(ctx context.Context) (pause time.Duration, over bool) 
 // they take space that a disk needs.
 func (c *collection) copyOrGiveWay(ctx context.Context) error {
 	err := c.copyBatch(ctx)
-	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errPostponed) && c.burdens() {
+	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errPostponed) && c.burdens(c.engine.ID(), c.engine.Undo().Bytes) {
 		c.miss(c.name, c.engine.Undo().Drop(), diskShort)
 	}
 	return err
@@ -127,7 +127,7 @@ func (c *collection) copyBatch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	list, messages := publications(c.engine.ID(), batch)
+	list, messages := publications(c.engine.ID(), batch, c.name.Kind() == KindExchange)
 	if err := c.store.Publish(ctx, to, list...); err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (c *collection) copyBatch(ctx context.Context) error {
 
 // publications numbers the messages of a batch, in a run that depends on all of them. A bin thus
 // takes the same batch only once, also from the queue's next engine, and any other in full.
-func publications(from uint64, batch *queue.KeptBatch) (list []*queue.Publication, messages uint64) {
+func publications(from uint64, batch *queue.KeptBatch, delayed bool) (list []*queue.Publication, messages uint64) {
 	var run uint64
 	mix := func(n uint64) { run = bits.RotateLeft64((run^n)*0x9e3779b97f4a7c15, 29) }
 	var p *queue.Publication
@@ -149,6 +149,9 @@ func publications(from uint64, batch *queue.KeptBatch) (list []*queue.Publicatio
 			if len(r.Properties) == 0 { // a filler, which the queue has put in the place of a damaged record
 				batch.Damaged++
 				continue
+			}
+			if delayed {
+				packDue(&r)
 			}
 			if messages++; p == nil || !p.Block.Fits(&r) {
 				p = &queue.Publication{SenderRetains: true, Origin: &queue.Origin{Queue: from, First: messages, Open: 1}}
@@ -166,29 +169,37 @@ func publications(from uint64, batch *queue.KeptBatch) (list []*queue.Publicatio
 	return list, messages
 }
 
+var errEarly = errors.New("the deletion is still taking effect")
+
 // clearShelf stores the definition of a deleted queue whose messages are in the bins, and ends it.
-func (c *collection) clearShelf(ctx context.Context) error {
-	s := c.opts.State()
-	shelf := s.Shelf(c.engine.ID())
-	if !s.Deleted(c.engine.ID()) {
-		return errors.New("the deletion is still taking effect")
+func (b *Bins) clearShelf(ctx context.Context, n Name, id uint64, emptied time.Time) error {
+	s := b.opts.State()
+	shelf := s.Shelf(id)
+	if !s.Deleted(id) {
+		return errEarly
 	} else if shelf == nil {
 		return nil
 	}
 	data, err := meta.MarshalQueue(shelf)
-	if short := c.Short(); short && time.Since(c.emptied) < patience {
+	if short := b.Short(); short && time.Since(emptied) < patience {
 		return errNoRoom
 	} else if err == nil && !short {
-		err = c.note(ctx, c.name, definitions, time.Duration(shelf.Shelved.Age)*time.Millisecond, data)
+		err = b.note(ctx, n, definitions, time.Duration(shelf.Shelved.Age)*time.Millisecond, data)
 	}
 	if err != nil {
 		return err
 	}
-	return c.drop(ctx, shelf)
+	return b.drop(ctx, shelf)
 }
 
 // Waiting returns what has left the matching queues of this node up to t, and is not in a bin yet.
 func (b *Bins) Waiting(match func(Name) bool, t time.Time) (list []Entry) {
+	for key := range b.copying.Range {
+		c := key.(*streamCollection)
+		if n := c.left.Load(); n > 0 && match(c.name) && !c.began.After(t) {
+			list = append(list, Entry{Name: c.name, Reason: Deleted, Messages: n})
+		}
+	}
 	for key := range b.collecting.Range {
 		if c := key.(*collection); match(c.name) {
 			for why, n := range c.engine.Undo().CountBefore(t) {

@@ -132,7 +132,7 @@ func TestRunIdentifiesTheBatch(t *testing.T) {
 		b.Append(&block.Record{Arrived: arrived, Properties: []byte{0, 0}})
 		b.Append(&block.Record{}) // a filler
 		batch := &queue.KeptBatch{Pieces: []queue.Piece{{Records: b.Records, First: offset, Count: 2}}}
-		list, n := publications(1, batch)
+		list, n := publications(1, batch, false)
 		if n != 1 || batch.Damaged != 1 || list[0].Origin.First != 1 {
 			t.Fatalf("%d messages from number %d and %d damaged ones, want 1 each", n, list[0].Origin.First, batch.Damaged)
 		}

@@ -86,13 +86,13 @@ func (b *Bins) relieve(ctx context.Context, all []bin, totals []int64) []int64 {
 	return totals
 }
 
-// burdens reports whether the messages that wait for the bins take space that a disk needs.
-func (c *collection) burdens() bool {
-	s, d := c.opts.State(), c.opts.Disk()
-	if q := s.QueueOrShelf(c.engine.ID()); q != nil {
-		if g := s.ReplicaGroup(q.Group); g != nil && slices.ContainsFunc(g.Members, c.opts.DiskAlarm) {
+// burdens reports whether the bytes of a queue that wait for the bins take space that a disk needs.
+func (b *Bins) burdens(id uint64, bytes func() int64) bool {
+	s, d := b.opts.State(), b.opts.Disk()
+	if q := s.QueueOrShelf(id); q != nil {
+		if g := s.ReplicaGroup(q.Group); g != nil && slices.ContainsFunc(g.Members, b.opts.DiskAlarm) {
 			return true
 		}
 	}
-	return d.critical() > 0 || d.full() && c.engine.Undo().Bytes() > d.spared()
+	return d.critical() > 0 || (d.full() && bytes() > d.spared())
 }

@@ -10,5 +10,8 @@
 // as a shelf (meta.Shelved) until that is done. Any node can restore them (restore.go), one at a
 // time (claim.go). The bins give way when a disk or a vhost's quota runs short (space.go).
 //
+// A deleted delaying exchange leaves a shelf too (delayed.go). A deleted stream gets a bin of its own
+// (stream.go). find.go tells which kept messages belong to a loss.
+//
 // The package checks no rights. All methods of Bins are safe for concurrent use.
 package undo

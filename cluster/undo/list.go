@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
@@ -37,10 +38,10 @@ func (b *Bins) List(ctx context.Context, match func(Name) bool) (list []Entry, _
 		if err != nil {
 			return nil, err
 		}
-		e := Entry{Name: v.Name, Reason: v.kind, Messages: a.Stats.Next - a.Offset, Bytes: uint64(a.Stats.Bytes),
+		e := Entry{Name: v.Name, Reason: v.reason(), Messages: unrestored(a.Stats, a.Offset, a.Stats.Next, done), Bytes: uint64(a.Stats.Bytes),
 			First: time.UnixMilli(a.Stats.FirstTime), Last: time.UnixMilli(a.Stats.LastTime)}
-		for _, r := range done {
-			e.Messages -= min(max(r.Last+1, a.Offset)-max(r.First, a.Offset), e.Messages)
+		if v.isCopy() {
+			e.First, e.Last = v.keptSince(), v.keptSince()
 		}
 		if e.Expires = e.First.Add(v.age()); e.Messages == 0 {
 			continue
@@ -51,17 +52,33 @@ func (b *Bins) List(ctx context.Context, match func(Name) bool) (list []Entry, _
 		list = append(list, e)
 	}
 	for q := range s.Shelves() {
-		if n := (Name{s.VHostIdentity(q.Shelved.VHost), q.Shelved.Name}); match(n) {
+		if n := NameOf(s, q); match(n) {
 			list = append(list, Entry{Name: n, Reason: Deleted})
 		}
 	}
 	return list, nil
 }
 
+// unrestored counts the messages with offsets in [from, to) that are not in done.
+func unrestored(of stream.Stats, from, to uint64, done []queue.Range) uint64 {
+	n := of.Count(from, to)
+	for _, r := range done {
+		n -= min(of.Count(max(r.First, from), min(r.Last+1, to)), n)
+	}
+	return n
+}
+
+func (v bin) argument(name string) wire.Value {
+	args, _ := wire.ParseTable(v.def.Arguments) // this package has written them
+	value, _ := args.Get(name)
+	return value
+}
+
 func (v bin) age() time.Duration {
-	args, _ := wire.ParseTable(v.def.Arguments) // ensure has written them
-	age, _ := args.Get("x-max-age")
-	ms, _ := policy.ParseAge(age.Str)
+	if v.isCopy() {
+		return time.Duration(v.argument(argKeptFor).Int) * time.Millisecond
+	}
+	ms, _ := policy.ParseAge(v.argument("x-max-age").Str)
 	return time.Duration(ms) * time.Millisecond
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // Selection chooses kept messages.
@@ -131,19 +132,40 @@ func (b *Bins) fill(ctx context.Context, c *cursor) error {
 			c.page, c.next, c.runs = c.runs[0].Records, c.runs[0].First, c.runs[1:]
 			continue
 		}
-		a, err := b.store.Call(ctx, c.def, stream.Request{Op: stream.OpRead, From: queue.Position{Kind: queue.AtOffset, Offset: c.next}, Packed: true})
-		switch d := a.Damage; {
-		case d != nil && d.Next > c.next && (d.Everywhere || !d.Repairable):
-			b.miss(c.Name, int(d.Next-c.next), "they were damaged")
-			c.next = d.Next
-		case err != nil:
+		a, err := b.readFrom(c.Name, b.caller(ctx, c.def), c.next)
+		if err != nil {
 			return err
-		case len(a.Runs) == 0: // the rest has been erased
-			c.next = c.end
 		}
 		c.runs = a.Runs
+		if a.Damage != nil {
+			c.next = a.Offset
+		} else if len(a.Runs) == 0 { // the rest has been erased
+			c.next = c.end
+		}
 	}
 	return nil
+}
+
+// call asks a stream.
+type call = func(stream.Request) (stream.Response, error)
+
+func (b *Bins) caller(ctx context.Context, q *meta.Queue) call {
+	return func(r stream.Request) (stream.Response, error) { return b.store.Call(ctx, q, r) }
+}
+
+func atOffset(offset uint64) queue.Position {
+	return queue.Position{Kind: queue.AtOffset, Offset: offset}
+}
+
+// readFrom reads the next messages of a name. At damage that cannot be repaired it records a gap, and
+// returns only the Offset behind that.
+func (b *Bins) readFrom(n Name, from call, offset uint64) (stream.Response, error) {
+	a, err := from(stream.Request{Op: stream.OpRead, From: atOffset(offset), Packed: true})
+	if d := a.Damage; d != nil && d.Next > offset && (d.Everywhere || !d.Repairable) {
+		b.miss(n, int(d.Next-offset), "they were damaged")
+		a.Offset, err = d.Next, nil
+	}
+	return a, err
 }
 
 // restoreBatch delivers the next messages of c that were stored up to a time.
@@ -152,8 +174,12 @@ func (b *Bins) restoreBatch(ctx context.Context, c *cursor, until int64, s Selec
 	var offsets []uint64
 	var times []int64
 	var r block.Record
+	delayed := c.Kind() == KindExchange
 	for size := 0; c.next < c.end && block.ArrivedOf(c.page) <= until && size < batchBytes && len(batch) < batchMessages; {
 		n, err := block.Parse(c.page, nil, &r)
+		if err == nil && delayed {
+			err = unpackDue(&r)
+		}
 		if err != nil {
 			return err
 		}
@@ -207,7 +233,7 @@ func (b *Bins) settle(c *cursor, done []queue.Range) error {
 		if !c.gapless {
 			return b.noteRestored(ctx, c.bin, done)
 		}
-		_, err := b.store.Call(ctx, c.def, stream.Request{Op: stream.OpTrim, From: queue.Position{Kind: queue.AtOffset, Offset: c.next}})
+		_, err := b.store.Call(ctx, c.def, stream.Request{Op: stream.OpTrim, From: atOffset(c.next)})
 		return err
 	}); err != nil {
 		return fmt.Errorf("the last batch is restored, but another run may repeat it: %w", err)

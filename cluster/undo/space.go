@@ -20,6 +20,8 @@ const (
 	tidyTicks  = 30
 	// maxDeleted bounds the deleted queues of a vhost that have bins.
 	maxDeleted = 1000
+	// freedMark is the stored offset that OpShrink needs. It belongs to no reader of a deleted stream.
+	freedMark = "amq.undo.freed"
 )
 
 func anyName(Name) bool { return true }
@@ -54,6 +56,7 @@ func (b *Bins) watch() {
 		totals = b.relieve(ctx, all, totals)
 		if b.opts.Leads() {
 			if over = b.enforceQuotas(ctx, all, over); round%tidyTicks == 0 {
+				b.expireCopies(ctx, all)
 				b.tidy(ctx, all)
 			}
 		}
@@ -79,7 +82,7 @@ func (b *Bins) weigh(ctx context.Context, all []bin) (list []weighed, bytes map[
 	}
 	worth := map[string]int{Acknowledged: -1, "purged": 1, Deleted: 1}
 	slices.SortFunc(list, func(x, y weighed) int {
-		return cmp.Or(cmp.Compare(worth[x.kind], worth[y.kind]), cmp.Compare(x.FirstTime, y.FirstTime))
+		return cmp.Or(cmp.Compare(worth[x.reason()], worth[y.reason()]), cmp.Compare(x.FirstTime, y.FirstTime))
 	})
 	return list, bytes
 }
@@ -90,12 +93,12 @@ func (b *Bins) free(ctx context.Context, list []weighed, need int64, cause strin
 		if need <= 0 {
 			return
 		}
-		r := stream.Request{Op: stream.OpShrink, Name: "freed", Offset: uint64(v.Bytes - need)}
+		r := stream.Request{Op: stream.OpShrink, Name: freedMark, Offset: uint64(v.Bytes - need)}
 		if need >= v.Bytes || v.First >= v.Last { // OpShrink spares the last block
 			r = stream.Request{Op: stream.OpTrim, From: queue.Position{Kind: queue.AtOffset, Offset: v.Next}}
 		}
 		if a, err := b.store.Call(ctx, v.def, r); err == nil {
-			b.miss(v.Name, int(max(a.Stats.First, v.First)-v.First), cause)
+			b.miss(v.Name, int(v.Count(v.First, a.Stats.First)), cause)
 		}
 		need -= v.Bytes
 	}

@@ -60,6 +60,7 @@ const (
 	ImportedKeys
 	StaticShovels
 	StandbyUndo
+	WiderUndo
 	LingeringWrites
 	RedoRecords
 	HTTPShares
@@ -198,6 +199,9 @@ var table = [...]Row{
 	StandbyUndo: {Name: "standby-undo", Release: meta.Release06,
 		NoObjects: "It concerns only queues that are deleted later.",
 		Summary:   "A standby keeps the messages of a deleted queue as the queue's undo says, instead of always for a day."},
+	WiderUndo: {Name: "wider-undo", Release: meta.Release06,
+		NoObjects: "It concerns only streams and exchanges that are deleted later.",
+		Summary:   "Where undo is on, it also keeps a deleted stream and the messages of a deleted delaying exchange. So their deletion frees no disk space at once, except with `--forever`."},
 	LingeringWrites: {Name: "lingering-writes", Release: meta.Release06,
 		NoObjects: "It depends on the publisher, not on the queue.",
 		Summary:   "A message without a confirm or a transaction is written up to 0.2 s later, or 25 ms in a quorum queue with a backlog. So a crash can lose more such messages."},

@@ -25,7 +25,9 @@ func TestBringBack(t *testing.T) {
 		return r.errs
 	}
 	run("undo default 31D", 1, "up to 30D")
-	run("undo default 1d", 0, "the cluster")
+	run("undo default 2d --replay 1h", 0, "the cluster")
+	run("undo default 1d", 0, `{"replay":"1h","undo":"1D"}`)
+	run("undo default --replay off", 0, `{"replay":"off","undo":"1D"}`)
 	run("queues declare orders", 0, "")
 	if err := n.channel(t, "/").QueueBind("orders", "new", "amq.direct", false, nil); err != nil {
 		t.Fatal(err)
@@ -37,8 +39,16 @@ func TestBringBack(t *testing.T) {
 
 	for _, mistake := range []string{"purge", "delete"} {
 		_, offer, _ := strings.Cut(run("queues "+mistake+" orders --yes", 0, "to take this back"), "back: brokerctl ")
-		run(strings.ReplaceAll(offer, "'", ""), 0, "restored 1 messages")
+		run(offer, 0, "restored 1 messages")
 	}
+	for _, listing := range []string{"losses", "undo list --all-vhosts"} {
+		run("queues purge orders --yes", 0, "")
+		_, offer, _ := strings.Cut(run(listing, 0, "to bring back"), "\n  brokerctl ")
+		offer, _, _ = strings.Cut(offer, "\n")
+		run(offer, 0, "restored 1 messages")
+	}
+	run("undo restore orders --reason acked,consumed,dropped,overflow,maxlen,dead-letter-unroutable", 0, "restored 0 messages")
+	run("undo restore orders --reason unroutable", 1, "reached no queue")
 	run("undo restore orders --reason lost", 1, "delivery_limit")
 	run("audit --kind purge", 0, "RestoreKept")
 

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/redact"
+	"github.com/brokerd/brokerd/internal/shell"
 )
 
 // maxURIs bounds a list of URIs.
@@ -195,19 +195,9 @@ func WhyDisabled(command string, p *meta.Parameter) string {
 	if p.Enabled() {
 		return ""
 	}
-	arguments := shellWord(p.Name) + " --vhost " + shellWord(p.VHost)
+	arguments := shell.Word(p.Name) + " --vhost " + shell.Word(p.VHost)
 	if strings.HasPrefix(p.Name, "-") {
-		arguments = "--vhost " + shellWord(p.VHost) + " -- " + shellWord(p.Name)
+		arguments = "--vhost " + shell.Word(p.VHost) + " -- " + shell.Word(p.Name)
 	}
 	return "it was stored by an earlier release or held back; review it, then start it with: brokerctl " + command + " " + arguments
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-// shellWord quotes a name that a user chose and an administrator will paste into a shell.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

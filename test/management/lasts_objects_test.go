@@ -25,9 +25,10 @@ const (
 	onlyMissing    fate = "A hand-back adds what the primary lacks, and changes nothing that it has."
 	majorityRules  fate = "The cluster's own users, rules and settings stay in force. `rejoin` saves the node's definitions in a file."
 	foreignRoute   fate = "It would change where the cluster's own messages go."
-	notForUndo     fate = "Undo covers only ordinary queues that are meant to stay."
+	notForUndo     fate = "Undo covers only queues and streams that are meant to stay."
 	declaredAnew   fate = "The object is declared anew, by the user and with the settings of that time."
 	linksDisabled  fate = "Links are restored disabled, so that a copy takes no messages that are meant for the original."
+	newPublishers  fate = "A publisher may have begun to count anew, and its messages would be dropped as duplicates."
 	secondTry      fate = "Undo restores a message as it has entered the queue, for a new start."
 	mayBeSeen      fate = "A consumer may have seen the message, so it is marked as redelivered."
 	publishOrder   fate = "Messages are appended in the order of their publication."
@@ -170,20 +171,28 @@ var lastingObjects = []specimen{
 			s.ch = nil // the deletion of the queue ends this connection
 		}},
 	{title: "quorum queues", fates: lastsAlways, types: []string{"quorum"}, set: withOne(nil), find: findQueue, now: yields("m")},
-	{title: "streams", fates: lastsAlways.but(notForUndo, "undo"), types: []string{"stream"}, set: withOne(nil), find: findQueue,
+	{title: "streams", fates: lastsAlways, types: []string{"stream"}, set: withOne(nil), find: findQueue,
 		now: func(s *site, name string) bool { return slices.Equal(s.read(name), []string{"0=m"}) }},
-	{title: "stored offsets and publisher ids of streams", fates: likeTopology.but(notForUndo, "undo"), find: findQueue,
+	{title: "publisher ids of streams", fates: likeTopology.but(newPublishers, "undo"), find: findQueue,
+		set: func(s *site, name, _ string) {
+			s.declare(name, "stream", nil)
+			s.appendAs(name, 10, "a", "b")
+		},
+		now: func(s *site, name string) bool {
+			s.appendAs(name, 11, "repeated")
+			return len(s.read(name)) == 2
+		}},
+	{title: "stored offsets of streams", fates: likeTopology, find: findQueue,
 		set: func(s *site, name, _ string) {
 			s.declare(name, "stream", nil)
 			s.appendAs(name, 10, "a", "b")
 			s.ok(s.admin.ResetOffset(s.ctx, &adminv1.ResetOffsetRequest{Vhost: "/", Name: name, Consumer: "reader", To: "1"}))
 		},
 		now: func(s *site, name string) bool {
-			s.appendAs(name, 11, "repeated")
 			c, err := s.dialStream()
 			s.must(err)
 			defer c.Abort()
-			return errorOf(c.Call(ws.QueryOffset, "reader", name)) == nil && len(s.read(name)) == 2
+			return errorOf(c.Call(ws.QueryOffset, "reader", name)) == nil
 		}},
 
 	exchangeSpecimen("durable exchanges", meta.Exchange{Name: "durable", Durable: true, AutoDelete: true, Internal: true}),

@@ -29,7 +29,7 @@ func (w *world) checkBooks() {
 
 func (w *world) booksOf(l *lane) (contract.Books, error) {
 	r, noBooks := w.admin().GetBooks(w.call(), &adminv1.GetBooksRequest{Vhost: l.vhost, Name: mainQueue})
-	list, noLosses := w.admin().ListLosses(w.call(), &adminv1.ListLossesRequest{Vhost: l.vhost, Since: &timestamppb.Timestamp{}})
+	list, noLosses := w.admin().ListLosses(w.call(), &adminv1.ListLossesRequest{Vhost: l.vhost, Since: &timestamppb.Timestamp{}, WithoutRestores: true})
 	b := contract.Books{Entered: r.GetEntered(), Present: r.GetPresent(), Left: r.GetLeft(), Lost: map[string]uint64{}}
 	for _, loss := range list.GetLosses() {
 		b.Unroutable += given(loss.GetName() == topicExchange, loss.GetMessages())

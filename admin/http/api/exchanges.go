@@ -167,7 +167,8 @@ func deleteExchange(c *call) (any, error) {
 	if name == "" {
 		return nil, errDefaultExchange
 	}
-	_, err := adminv1.NewExchangeServiceClient(c.admin).DeleteExchange(c.ctx(), &adminv1.DeleteExchangeRequest{
-		Vhost: c.params["vhost"], Name: name, IfUnused: c.query.Get("if-unused") == "true"})
+	r, err := adminv1.NewExchangeServiceClient(c.admin).DeleteExchange(c.ctx(), &adminv1.DeleteExchangeRequest{
+		Vhost: c.params["vhost"], Name: name, IfUnused: c.query.Get("if-unused") == "true", Forever: c.forever()})
+	c.offerUndo(r.GetKeptSince())
 	return nil, err
 }

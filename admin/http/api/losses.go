@@ -21,7 +21,8 @@ func listLosses(c *call) (any, error) {
 	}
 	now := time.Now()
 	r, err := adminv1.NewLossServiceClient(c.admin).ListLosses(c.ctx(), &adminv1.ListLossesRequest{Vhost: c.query.Get("vhost"), Queue: c.query.Get("queue"),
-		Exchange: c.query.Get("exchange"), Since: timestamppb.New(now.Add(-time.Duration(age) * time.Second)), StepSeconds: uint32(step)})
+		Exchange: c.query.Get("exchange"), Since: timestamppb.New(now.Add(-time.Duration(age) * time.Second)), StepSeconds: uint32(step),
+		WithoutRestores: c.query.Get("restore") == "false"})
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +30,8 @@ func listLosses(c *call) (any, error) {
 	for _, l := range r.GetLosses() {
 		list = append(list, obj("vhost", l.GetVhost(), "kind", l.GetKind(), "name", l.GetName(), "reason", l.GetReason(), "status", l.GetStatus(),
 			"messages", l.GetMessages(), "first", l.GetFirst().AsTime().UnixMilli(), "last", l.GetLast().AsTime().UnixMilli(), "cause", l.GetCause(),
-			"clients", append([]string{}, l.GetClients()...), "routing_keys", append([]string{}, l.GetRoutingKeys()...), "nearest_binding", l.GetNearestBinding()))
+			"clients", append([]string{}, l.GetClients()...), "routing_keys", append([]string{}, l.GetRoutingKeys()...), "nearest_binding", l.GetNearestBinding(),
+			"restore", showOffer(l.GetRestore()), "restore_note", l.GetRestoreNote()))
 	}
 	for _, p := range r.GetPoints() {
 		points = append(points, obj("timestamp", p.GetTime().AsTime().UnixMilli(), "unexpected", p.GetUnexpected(), "expected", p.GetExpected()))

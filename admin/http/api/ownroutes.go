@@ -12,7 +12,7 @@ var ownRoutes = []route{
 	{"POST", "brokerd/logins/explain", administrator, explainLogin, `each step of a login, and its rights: {"name": "", "secret": "", "vhost": "", "queue": "", "exchange": "", "routing_key": ""}`, false},
 
 	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why", false},
-	{"GET", "brokerd/losses", management, listLosses, "lost messages, and why; ?vhost=&queue= or exchange=&age=86400&step=, in seconds", false},
+	{"GET", "brokerd/losses", management, listLosses, "lost messages, why, and the body that restores them; ?vhost=&queue= or exchange=&restore=false&age=86400&step=, in seconds", false},
 	{"GET", "brokerd/queues/:vhost/:name/books", inVHost, getBooks, "what has entered a queue, and how it has left", false},
 	{"GET", "brokerd/timeline", management, getTimeline, "rates and depths of up to seven days; ?vhost=&queue= or exchange=&age=86400&step=1440, in seconds", false},
 	{"GET", "brokerd/queues/:vhost/:name", inVHost, summarizeQueue, "how a queue does, what is in force there, and what the user may do with it", false},
@@ -33,10 +33,11 @@ var ownRoutes = []route{
 	{"POST", "brokerd/exchanges/:vhost/:name/convert", administrator, convertExchange, `{"type": "quorum"}: copies of its delayed messages, history and deduplication keys`, false},
 	{"POST", "brokerd/queues/:vhost/:name/convert", administrator, convertQueue, `{"type": "quorum"}: with its messages, while clients use it; a long one goes on after the answer`, false},
 
-	{"GET", "brokerd/undo/:vhost", inVHost, listKept, "the messages and deleted queues that can be brought back", false},
+	{"GET", "brokerd/undo", management, listKept, "the messages and the deleted queues, streams and exchanges that can be brought back", false},
+	{"GET", "brokerd/undo/:vhost", inVHost, listKept, "the same for one virtual host", false},
 	{"GET", "brokerd/undo/:vhost/:name", inVHost, listKept, "the same for one queue", false},
-	{"POST", "brokerd/undo/:vhost/:name", inVHost, restoreKept, `brings them back: {"reasons": [], "since": null, "until": null, "key": "", "headers": {}, "contains": "", "to": "", "dry_run": false}; times in Unix milliseconds`, false},
-	{"DELETE", "brokerd/undo/:vhost/:name", inVHost, eraseKept, "erases them; a purge or deletion with ?forever=true keeps none", false},
+	{"POST", "brokerd/undo/:vhost/:name", inVHost, restoreKept, `brings them back: {"kind": "", "reasons": [], "since": null, "until": null, "key": "", "headers": {}, "contains": "", "to": "", "dry_run": false}; times in Unix milliseconds`, false},
+	{"DELETE", "brokerd/undo/:vhost/:name", inVHost, eraseKept, "erases them, ?kind=; a purge or deletion with ?forever=true keeps none", false},
 
 	{"GET", "brokerd/streams", management, listStreams, "streams with their offsets, size, retention and lag", false},
 	{"GET", "brokerd/streams/:vhost", inVHost, listStreams, "the same in one virtual host", false},

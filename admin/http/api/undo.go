@@ -23,11 +23,28 @@ func (c *call) offerUndo(since *timestamppb.Timestamp) {
 	}
 }
 
+// showOffer returns null, or an object that restoreKept takes as its body.
+func showOffer(o *adminv1.RestoreOffer) any {
+	if o == nil {
+		return nil
+	}
+	millis := func(t *timestamppb.Timestamp) any {
+		if t == nil {
+			return nil
+		}
+		return t.AsTime().UnixMilli()
+	}
+	r := o.GetRequest()
+	return obj("vhost", r.GetVhost(), "name", r.GetName(), "kind", r.GetKind(), "reasons", r.GetReasons(),
+		"since", millis(r.GetSince()), "until", millis(r.GetUntil()), "messages", o.GetMessages(), "command", o.GetCommand())
+}
+
 func listKept(c *call) (any, error) {
 	r, err := c.undo().ListKept(c.ctx(), &adminv1.ListKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"]})
 	kept, gaps := []*object{}, []*object{}
 	for _, k := range r.GetKept() {
-		o := obj("queue", k.GetQueue(), "reason", k.GetReason(), "messages", k.GetMessages(), "waiting", k.GetWaiting(), "bytes", k.GetBytes())
+		o := obj("queue", k.GetQueue(), "reason", k.GetReason(), "messages", k.GetMessages(), "waiting", k.GetWaiting(), "bytes", k.GetBytes(),
+			"vhost", k.GetVhost(), "kind", k.GetKind(), "restore", showOffer(k.GetRestore()))
 		if kept = append(kept, o); k.GetFirst() != nil {
 			o.add("first", k.GetFirst().AsTime().UnixMilli())
 			o.add("last", k.GetLast().AsTime().UnixMilli())
@@ -35,7 +52,8 @@ func listKept(c *call) (any, error) {
 		}
 	}
 	for _, g := range r.GetGaps() {
-		gaps = append(gaps, obj("queue", g.GetQueue(), "cause", g.GetCause(), "messages", g.GetMessages(), "last", g.GetLast().AsTime().UnixMilli()))
+		gaps = append(gaps, obj("queue", g.GetQueue(), "cause", g.GetCause(), "messages", g.GetMessages(), "last", g.GetLast().AsTime().UnixMilli(),
+			"vhost", g.GetVhost(), "kind", g.GetKind()))
 	}
 	return obj("kept", kept, "gaps", gaps, "unreachable_nodes", append([]string{}, r.GetUnreachableNodes()...)), err
 }
@@ -45,7 +63,7 @@ const restoreTime = time.Hour
 
 func restoreKept(c *call) (any, error) {
 	f := c.fields()
-	r := &adminv1.RestoreKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"], To: f.text("to"), DryRun: f.flag("dry_run"),
+	r := &adminv1.RestoreKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"], Kind: f.text("kind"), To: f.text("to"), DryRun: f.flag("dry_run"),
 		Filter: &adminv1.MessageFilter{Headers: f.table("headers"), RoutingKeyRegex: f.text("key"), BodyContains: f.text("contains")}}
 	if f.values["reasons"] != nil {
 		r.Reasons = f.tags("reasons")
@@ -70,6 +88,6 @@ func restoreKept(c *call) (any, error) {
 }
 
 func eraseKept(c *call) (any, error) {
-	_, err := c.undo().EraseKept(c.ctx(), &adminv1.EraseKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"]})
+	_, err := c.undo().EraseKept(c.ctx(), &adminv1.EraseKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"], Kind: c.query.Get("kind")})
 	return nil, err
 }

@@ -21,6 +21,7 @@ type Engine interface {
 	Stop()
 	StepDown()
 	Retire()
+	Shelve()
 }
 
 // engine is a running queue together with its access to the group's log.

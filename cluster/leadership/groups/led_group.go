@@ -280,7 +280,7 @@ func (t *ledGroup) shelved(id uint64) bool {
 
 // shelve lets the engine of a deleted queue go on as its shelf.
 func (t *ledGroup) shelve(id uint64) {
-	if e, ok := t.engine(id).(*queue.Queue); ok {
+	if e := t.engine(id); e != nil {
 		e.Shelve()
 	}
 }

@@ -18,6 +18,9 @@ const (
 	Unreachable = "unreachable" // a node did not answer
 )
 
+// StreamDeleted is the cause that tells the deletion of a stream from that of a queue. It is stored.
+const StreamDeleted = "the stream was deleted"
+
 // Reasons returns all reasons.
 func Reasons() (list []string) {
 	for e := queue.ExitRejected; e < queue.Exits; e++ {
@@ -106,6 +109,8 @@ type Entry struct {
 	First, Last time.Time
 	Keys        []string `json:",omitzero"`
 	Clients     []Client `json:",omitzero"`
+	// Credited is the part of Messages that undo has brought back. Report.Judge sets it.
+	Credited uint64 `json:"-"`
 }
 
 // Samples bounds the keys and the clients of an entry.

@@ -156,7 +156,7 @@ func (l *Ledger) touch(r *row, burst bool) {
 
 // Blame names a client that has made messages leave q, which may be nil.
 func (l *Ledger) Blame(q *meta.Queue, how queue.Exit, by Client) {
-	if q == nil || q.IsStream() || by == (Client{}) {
+	if q == nil || (q.IsStream() && how != queue.ExitDeleted) || by == (Client{}) {
 		return
 	}
 	from := Source{Place: PlaceOf(l.opts.State(), q), Reason: how.String(), Status: Requested}

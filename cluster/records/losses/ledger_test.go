@@ -98,3 +98,15 @@ func TestACreditCoversOnlyEarlierLossesOfItsReason(t *testing.T) {
 		t.Errorf("got %v, want %s", got, want)
 	}
 }
+
+func TestACreditIsNotForALaterLoss(t *testing.T) {
+	at, now := sourceAt("/", "q").Place, time.Now()
+	entry := func(reason string, status Status, n uint64, after time.Duration) *Entry {
+		return &Entry{Source: Source{Place: at, Reason: reason, Status: status}, Messages: n, First: now.Add(after), Last: now.Add(after)}
+	}
+	purged, removed := entry("purged", Requested, 50, 0), entry("removed", Requested, 1, time.Second)
+	setOff([]*Entry{removed, entry("purged", Restored, 50, time.Second/10), purged})
+	if purged.Status != Restored || removed.Status != Requested {
+		t.Errorf("the purge is %v and the later removal %v, want only the purge restored", purged.Status, removed.Status)
+	}
+}

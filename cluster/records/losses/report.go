@@ -81,6 +81,7 @@ func Sum(entries []*Entry) []*Entry {
 			sums[e.Source] = new(*e)
 		default:
 			sum.Messages, sum.Keys, sum.Clients = sum.Messages+e.Messages, sample(sum.Keys, e.Keys...), sample(sum.Clients, e.Clients...)
+			sum.Credited += e.Credited
 			if e.First.Before(sum.First) {
 				sum.First = e.First
 			}

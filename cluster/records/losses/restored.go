@@ -1,7 +1,6 @@
 package losses
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -16,10 +15,20 @@ import (
 // creditSkew is how much the clocks of the queue's node and of undo's may differ.
 const creditSkew = 2 * time.Second
 
-var keptAs = map[string]string{"overflow": "maxlen", "delivery-limit": "delivery_limit", "removed": "purged", "queue-expired": "deleted"}
+var keptAs = map[string][]string{
+	"rejected":               {"rejected"},
+	"expired":                {"expired"},
+	"overflow":               {"maxlen"},
+	"delivery-limit":         {"delivery_limit"},
+	"dead-letter-unroutable": {"rejected", "expired", "maxlen", "delivery_limit"},
+	"purged":                 {"purged"},
+	"removed":                {"purged"},
+	"deleted":                {"deleted"},
+	"queue-expired":          {"deleted"},
+}
 
-// KeptAs returns undo's name for a reason.
-func KeptAs(reason string) string { return cmp.Or(keptAs[reason], reason) }
+// KeptAs returns the reasons under which undo keeps a loss, if any. They must not be written to.
+func KeptAs(reason string) []string { return keptAs[reason] }
 
 // Restored records a credit. Older ones span more time, so that a restore of many days needs few.
 func (l *Ledger) Restored(at Place, reason string, stored time.Time, n uint64) {
@@ -50,24 +59,31 @@ func setOff(entries []*Entry) []*Entry {
 		}
 		return e.Status == Restored
 	})
-	// Unroutable dead letters are kept by the reason of their death, so they get what others leave.
-	for _, letters := range []bool{false, true} {
-		for _, e := range entries {
-			if e.Messages == 0 || letters != (e.Reason == queue.ExitNoTarget.String()) {
-				continue
-			}
-			missing := e.Messages
-			for i, c := range credits[e.Place] {
-				died := c.Reason != "purged" && c.Reason != "deleted"
-				if (c.Reason == KeptAs(e.Reason) || letters && died) && e.First.Sub(c.Last) < creditSkew {
-					n := min(missing, c.Messages)
-					missing, credits[e.Place][i].Messages = missing-n, c.Messages-n
+	// A loss that began after a message was stored gets its credit only if no earlier one needs it.
+	for _, skew := range []time.Duration{time.Millisecond, creditSkew} {
+		// Unroutable dead letters are kept by the reason of their death, so they get what others leave.
+		for _, letters := range []bool{false, true} {
+			for _, e := range entries {
+				if e.Messages > 0 && letters == (e.Reason == queue.ExitNoTarget.String()) {
+					e.draw(credits[e.Place], skew)
 				}
-			}
-			if missing == 0 {
-				e.Status = Restored
 			}
 		}
 	}
 	return entries
+}
+
+// draw takes from credits what e still misses.
+func (e *Entry) draw(credits []Entry, skew time.Duration) {
+	for i := range credits {
+		c := &credits[i]
+		if slices.Contains(KeptAs(e.Reason), c.Reason) && e.First.Sub(c.Last) < skew {
+			n := min(e.Messages-e.Credited, c.Messages)
+			e.Credited += n
+			c.Messages -= n
+		}
+	}
+	if e.Credited == e.Messages {
+		e.Status = Restored
+	}
 }

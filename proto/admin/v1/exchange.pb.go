@@ -9,6 +9,7 @@ package adminv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -677,7 +678,9 @@ type DeleteExchangeRequest struct {
 	// Its name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Only if nothing is bound to it.
-	IfUnused      bool `protobuf:"varint,3,opt,name=if_unused,json=ifUnused,proto3" json:"if_unused,omitempty"`
+	IfUnused bool `protobuf:"varint,3,opt,name=if_unused,json=ifUnused,proto3" json:"if_unused,omitempty"`
+	// Keep none of its delayed messages for undo.
+	Forever       bool `protobuf:"varint,4,opt,name=forever,proto3" json:"forever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -733,9 +736,18 @@ func (x *DeleteExchangeRequest) GetIfUnused() bool {
 	return false
 }
 
-// DeleteExchangeResponse is empty.
+func (x *DeleteExchangeRequest) GetForever() bool {
+	if x != nil {
+		return x.Forever
+	}
+	return false
+}
+
+// DeleteExchangeResponse says whether the deletion can be undone.
 type DeleteExchangeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// RestoreKeptRequest.since for the exchange and its delayed messages. It is absent if nothing is kept.
+	KeptSince     *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=kept_since,json=keptSince,proto3" json:"kept_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -768,6 +780,13 @@ func (x *DeleteExchangeResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use DeleteExchangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteExchangeResponse) Descriptor() ([]byte, []int) {
 	return file_proto_admin_v1_exchange_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DeleteExchangeResponse) GetKeptSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.KeptSince
+	}
+	return nil
 }
 
 // ConvertExchangeRequest says how an exchange shall keep its state.
@@ -875,7 +894,7 @@ var File_proto_admin_v1_exchange_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\xb3\x04\n" +
+	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\xb3\x04\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -933,12 +952,15 @@ const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\x16DeclareExchangeRequest\x126\n" +
 	"\bexchange\x18\x01 \x01(\v2\x1a.brokerd.admin.v1.ExchangeR\bexchange\"3\n" +
 	"\x17DeclareExchangeResponse\x12\x18\n" +
-	"\acreated\x18\x01 \x01(\bR\acreated\"^\n" +
+	"\acreated\x18\x01 \x01(\bR\acreated\"x\n" +
 	"\x15DeleteExchangeRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tif_unused\x18\x03 \x01(\bR\bifUnused\"\x18\n" +
-	"\x16DeleteExchangeResponse\"V\n" +
+	"\tif_unused\x18\x03 \x01(\bR\bifUnused\x12\x18\n" +
+	"\aforever\x18\x04 \x01(\bR\aforever\"S\n" +
+	"\x16DeleteExchangeResponse\x129\n" +
+	"\n" +
+	"kept_since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tkeptSince\"V\n" +
 	"\x16ConvertExchangeRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -982,7 +1004,8 @@ var file_proto_admin_v1_exchange_proto_goTypes = []any{
 	(*MessageRates)(nil),            // 14: brokerd.admin.v1.MessageRates
 	(*EffectiveSetting)(nil),        // 15: brokerd.admin.v1.EffectiveSetting
 	(*History)(nil),                 // 16: brokerd.admin.v1.History
-	(*Value)(nil),                   // 17: brokerd.admin.v1.Value
+	(*timestamppb.Timestamp)(nil),   // 17: google.protobuf.Timestamp
+	(*Value)(nil),                   // 18: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_exchange_proto_depIdxs = []int32{
 	12, // 0: brokerd.admin.v1.Exchange.arguments:type_name -> brokerd.admin.v1.Exchange.ArgumentsEntry
@@ -994,22 +1017,23 @@ var file_proto_admin_v1_exchange_proto_depIdxs = []int32{
 	15, // 6: brokerd.admin.v1.GetExchangeResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
 	16, // 7: brokerd.admin.v1.GetExchangeResponse.histories:type_name -> brokerd.admin.v1.History
 	0,  // 8: brokerd.admin.v1.DeclareExchangeRequest.exchange:type_name -> brokerd.admin.v1.Exchange
-	17, // 9: brokerd.admin.v1.Exchange.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	2,  // 10: brokerd.admin.v1.ExchangeService.ListExchanges:input_type -> brokerd.admin.v1.ListExchangesRequest
-	4,  // 11: brokerd.admin.v1.ExchangeService.GetExchange:input_type -> brokerd.admin.v1.GetExchangeRequest
-	6,  // 12: brokerd.admin.v1.ExchangeService.DeclareExchange:input_type -> brokerd.admin.v1.DeclareExchangeRequest
-	8,  // 13: brokerd.admin.v1.ExchangeService.DeleteExchange:input_type -> brokerd.admin.v1.DeleteExchangeRequest
-	10, // 14: brokerd.admin.v1.ExchangeService.ConvertExchange:input_type -> brokerd.admin.v1.ConvertExchangeRequest
-	3,  // 15: brokerd.admin.v1.ExchangeService.ListExchanges:output_type -> brokerd.admin.v1.ListExchangesResponse
-	5,  // 16: brokerd.admin.v1.ExchangeService.GetExchange:output_type -> brokerd.admin.v1.GetExchangeResponse
-	7,  // 17: brokerd.admin.v1.ExchangeService.DeclareExchange:output_type -> brokerd.admin.v1.DeclareExchangeResponse
-	9,  // 18: brokerd.admin.v1.ExchangeService.DeleteExchange:output_type -> brokerd.admin.v1.DeleteExchangeResponse
-	11, // 19: brokerd.admin.v1.ExchangeService.ConvertExchange:output_type -> brokerd.admin.v1.ConvertExchangeResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	17, // 9: brokerd.admin.v1.DeleteExchangeResponse.kept_since:type_name -> google.protobuf.Timestamp
+	18, // 10: brokerd.admin.v1.Exchange.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	2,  // 11: brokerd.admin.v1.ExchangeService.ListExchanges:input_type -> brokerd.admin.v1.ListExchangesRequest
+	4,  // 12: brokerd.admin.v1.ExchangeService.GetExchange:input_type -> brokerd.admin.v1.GetExchangeRequest
+	6,  // 13: brokerd.admin.v1.ExchangeService.DeclareExchange:input_type -> brokerd.admin.v1.DeclareExchangeRequest
+	8,  // 14: brokerd.admin.v1.ExchangeService.DeleteExchange:input_type -> brokerd.admin.v1.DeleteExchangeRequest
+	10, // 15: brokerd.admin.v1.ExchangeService.ConvertExchange:input_type -> brokerd.admin.v1.ConvertExchangeRequest
+	3,  // 16: brokerd.admin.v1.ExchangeService.ListExchanges:output_type -> brokerd.admin.v1.ListExchangesResponse
+	5,  // 17: brokerd.admin.v1.ExchangeService.GetExchange:output_type -> brokerd.admin.v1.GetExchangeResponse
+	7,  // 18: brokerd.admin.v1.ExchangeService.DeclareExchange:output_type -> brokerd.admin.v1.DeclareExchangeResponse
+	9,  // 19: brokerd.admin.v1.ExchangeService.DeleteExchange:output_type -> brokerd.admin.v1.DeleteExchangeResponse
+	11, // 20: brokerd.admin.v1.ExchangeService.ConvertExchange:output_type -> brokerd.admin.v1.ConvertExchangeResponse
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_exchange_proto_init() }

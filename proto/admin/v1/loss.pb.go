@@ -34,9 +34,11 @@ type ListLossesRequest struct {
 	// From this time on, to within a minute; a day ago if absent.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// Asks for points of this length, which is at least 60.
-	StepSeconds   uint32 `protobuf:"varint,5,opt,name=step_seconds,json=stepSeconds,proto3" json:"step_seconds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StepSeconds uint32 `protobuf:"varint,5,opt,name=step_seconds,json=stepSeconds,proto3" json:"step_seconds,omitempty"`
+	// Leaves out restore and restore_note, which take further calls between nodes.
+	WithoutRestores bool `protobuf:"varint,6,opt,name=without_restores,json=withoutRestores,proto3" json:"without_restores,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListLossesRequest) Reset() {
@@ -102,6 +104,13 @@ func (x *ListLossesRequest) GetStepSeconds() uint32 {
 		return x.StepSeconds
 	}
 	return 0
+}
+
+func (x *ListLossesRequest) GetWithoutRestores() bool {
+	if x != nil {
+		return x.WithoutRestores
+	}
+	return false
 }
 
 // ListLossesResponse has the losses of all nodes.
@@ -213,8 +222,12 @@ type LostMessages struct {
 	RoutingKeys []string `protobuf:"bytes,11,rep,name=routing_keys,json=routingKeys,proto3" json:"routing_keys,omitempty"`
 	// The binding key that is most like one of them; for the default exchange, a queue.
 	NearestBinding string `protobuf:"bytes,12,opt,name=nearest_binding,json=nearestBinding,proto3" json:"nearest_binding,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The restore of these messages, if undo keeps any of them.
+	Restore *RestoreOffer `protobuf:"bytes,13,opt,name=restore,proto3" json:"restore,omitempty"`
+	// Why there is no restore, or how it differs from the loss. Its wording may change.
+	RestoreNote   string `protobuf:"bytes,14,opt,name=restore_note,json=restoreNote,proto3" json:"restore_note,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LostMessages) Reset() {
@@ -327,6 +340,20 @@ func (x *LostMessages) GetRoutingKeys() []string {
 func (x *LostMessages) GetNearestBinding() string {
 	if x != nil {
 		return x.NearestBinding
+	}
+	return ""
+}
+
+func (x *LostMessages) GetRestore() *RestoreOffer {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+func (x *LostMessages) GetRestoreNote() string {
+	if x != nil {
+		return x.RestoreNote
 	}
 	return ""
 }
@@ -527,19 +554,20 @@ var File_proto_admin_v1_loss_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_loss_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/loss.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bproto/admin/v1/record.proto\"\xb0\x01\n" +
+	"\x19proto/admin/v1/loss.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bproto/admin/v1/record.proto\x1a\x19proto/admin/v1/undo.proto\"\xdb\x01\n" +
 	"\x11ListLossesRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1a\n" +
 	"\bexchange\x18\x03 \x01(\tR\bexchange\x120\n" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12!\n" +
-	"\fstep_seconds\x18\x05 \x01(\rR\vstepSeconds\"\xea\x01\n" +
+	"\fstep_seconds\x18\x05 \x01(\rR\vstepSeconds\x12)\n" +
+	"\x10without_restores\x18\x06 \x01(\bR\x0fwithoutRestores\"\xea\x01\n" +
 	"\x12ListLossesResponse\x126\n" +
 	"\x06losses\x18\x01 \x03(\v2\x1e.brokerd.admin.v1.LostMessagesR\x06losses\x12/\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x1b.brokerd.admin.v1.RecordGapR\x04gaps\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x123\n" +
 	"\x06points\x18\x04 \x03(\v2\x1b.brokerd.admin.v1.LossPointR\x06points\x12\x18\n" +
-	"\aentries\x18\x05 \x01(\fR\aentries\"\xf6\x02\n" +
+	"\aentries\x18\x05 \x01(\fR\aentries\"\xd3\x03\n" +
 	"\fLostMessages\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -553,7 +581,9 @@ const file_proto_admin_v1_loss_proto_rawDesc = "" +
 	"\aclients\x18\n" +
 	" \x03(\tR\aclients\x12!\n" +
 	"\frouting_keys\x18\v \x03(\tR\vroutingKeys\x12'\n" +
-	"\x0fnearest_binding\x18\f \x01(\tR\x0enearestBinding\"w\n" +
+	"\x0fnearest_binding\x18\f \x01(\tR\x0enearestBinding\x128\n" +
+	"\arestore\x18\r \x01(\v2\x1e.brokerd.admin.v1.RestoreOfferR\arestore\x12!\n" +
+	"\frestore_note\x18\x0e \x01(\tR\vrestoreNote\"w\n" +
 	"\tLossPoint\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1e\n" +
 	"\n" +
@@ -599,6 +629,7 @@ var file_proto_admin_v1_loss_proto_goTypes = []any{
 	nil,                           // 6: brokerd.admin.v1.GetBooksResponse.LeftEntry
 	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 	(*RecordGap)(nil),             // 8: brokerd.admin.v1.RecordGap
+	(*RestoreOffer)(nil),          // 9: brokerd.admin.v1.RestoreOffer
 }
 var file_proto_admin_v1_loss_proto_depIdxs = []int32{
 	7,  // 0: brokerd.admin.v1.ListLossesRequest.since:type_name -> google.protobuf.Timestamp
@@ -607,18 +638,19 @@ var file_proto_admin_v1_loss_proto_depIdxs = []int32{
 	3,  // 3: brokerd.admin.v1.ListLossesResponse.points:type_name -> brokerd.admin.v1.LossPoint
 	7,  // 4: brokerd.admin.v1.LostMessages.first:type_name -> google.protobuf.Timestamp
 	7,  // 5: brokerd.admin.v1.LostMessages.last:type_name -> google.protobuf.Timestamp
-	7,  // 6: brokerd.admin.v1.LossPoint.time:type_name -> google.protobuf.Timestamp
-	7,  // 7: brokerd.admin.v1.GetBooksResponse.since:type_name -> google.protobuf.Timestamp
-	6,  // 8: brokerd.admin.v1.GetBooksResponse.left:type_name -> brokerd.admin.v1.GetBooksResponse.LeftEntry
-	0,  // 9: brokerd.admin.v1.LossService.ListLosses:input_type -> brokerd.admin.v1.ListLossesRequest
-	4,  // 10: brokerd.admin.v1.LossService.GetBooks:input_type -> brokerd.admin.v1.GetBooksRequest
-	1,  // 11: brokerd.admin.v1.LossService.ListLosses:output_type -> brokerd.admin.v1.ListLossesResponse
-	5,  // 12: brokerd.admin.v1.LossService.GetBooks:output_type -> brokerd.admin.v1.GetBooksResponse
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	9,  // 6: brokerd.admin.v1.LostMessages.restore:type_name -> brokerd.admin.v1.RestoreOffer
+	7,  // 7: brokerd.admin.v1.LossPoint.time:type_name -> google.protobuf.Timestamp
+	7,  // 8: brokerd.admin.v1.GetBooksResponse.since:type_name -> google.protobuf.Timestamp
+	6,  // 9: brokerd.admin.v1.GetBooksResponse.left:type_name -> brokerd.admin.v1.GetBooksResponse.LeftEntry
+	0,  // 10: brokerd.admin.v1.LossService.ListLosses:input_type -> brokerd.admin.v1.ListLossesRequest
+	4,  // 11: brokerd.admin.v1.LossService.GetBooks:input_type -> brokerd.admin.v1.GetBooksRequest
+	1,  // 12: brokerd.admin.v1.LossService.ListLosses:output_type -> brokerd.admin.v1.ListLossesResponse
+	5,  // 13: brokerd.admin.v1.LossService.GetBooks:output_type -> brokerd.admin.v1.GetBooksResponse
+	12, // [12:14] is the sub-list for method output_type
+	10, // [10:12] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_loss_proto_init() }
@@ -627,6 +659,7 @@ func file_proto_admin_v1_loss_proto_init() {
 		return
 	}
 	file_proto_admin_v1_record_proto_init()
+	file_proto_admin_v1_undo_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1475,7 +1475,9 @@ type DeleteQueueResponse struct {
 	// Ready messages that went with it.
 	Messages uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
 	// Set if the policy key undo keeps them: the value of RestoreKeptRequest.since that undoes this.
-	KeptSince     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=kept_since,json=keptSince,proto3" json:"kept_since,omitempty"`
+	KeptSince *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=kept_since,json=keptSince,proto3" json:"kept_since,omitempty"`
+	// RestoreKeptRequest.kind: queue or stream.
+	KeptKind      string `protobuf:"bytes,6,opt,name=kept_kind,json=keptKind,proto3" json:"kept_kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1522,6 +1524,13 @@ func (x *DeleteQueueResponse) GetKeptSince() *timestamppb.Timestamp {
 		return x.KeptSince
 	}
 	return nil
+}
+
+func (x *DeleteQueueResponse) GetKeptKind() string {
+	if x != nil {
+		return x.KeptKind
+	}
+	return ""
 }
 
 // PurgeQueueRequest names a queue.
@@ -2877,11 +2886,12 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_unused\x18\x03 \x01(\bR\bifUnused\x12\x19\n" +
 	"\bif_empty\x18\x04 \x01(\bR\aifEmpty\x12\x18\n" +
-	"\aforever\x18\b \x01(\bR\aforever\"l\n" +
+	"\aforever\x18\b \x01(\bR\aforever\"\x89\x01\n" +
 	"\x13DeleteQueueResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x129\n" +
 	"\n" +
-	"kept_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tkeptSince\"W\n" +
+	"kept_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tkeptSince\x12\x1b\n" +
+	"\tkept_kind\x18\x06 \x01(\tR\bkeptKind\"W\n" +
 	"\x11PurgeQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +

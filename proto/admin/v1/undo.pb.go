@@ -25,9 +25,9 @@ const (
 // ListKeptRequest selects queues.
 type ListKeptRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The virtual host.
+	// The virtual host, or empty for all that the caller may use.
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
-	// The only queue, or empty for all.
+	// The only queue, stream or exchange, or empty for all.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Only what this node has yet to store, and its gaps.
 	LocalOnly bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
@@ -95,7 +95,7 @@ func (x *ListKeptRequest) GetMinWaitMs() int64 {
 	return 0
 }
 
-// ListKeptResponse is ordered by queue.
+// ListKeptResponse is ordered by virtual host and queue.
 type ListKeptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One entry for each queue and reason.
@@ -162,7 +162,7 @@ func (x *ListKeptResponse) GetUnreachableNodes() []string {
 // Kept describes the messages that left a queue for one reason.
 type Kept struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the queue.
+	// Name of the queue, the stream or the exchange.
 	Queue string `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	// purged, deleted, expired, maxlen, rejected, delivery_limit or acknowledged.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -177,7 +177,13 @@ type Kept struct {
 	// When the newest was stored.
 	Last *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last,proto3" json:"last,omitempty"`
 	// When the oldest will be erased.
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expires,proto3" json:"expires,omitempty"`
+	Expires *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The virtual host.
+	Vhost string `protobuf:"bytes,9,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// queue, stream or exchange.
+	Kind string `protobuf:"bytes,10,opt,name=kind,proto3" json:"kind,omitempty"`
+	// How to bring all of them back.
+	Restore       *RestoreOffer `protobuf:"bytes,11,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +274,91 @@ func (x *Kept) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Kept) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *Kept) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Kept) GetRestore() *RestoreOffer {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+// RestoreOffer is a restore that is ready to run.
+type RestoreOffer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What to pass to RestoreKept.
+	Request *RestoreKeptRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	// How many messages it would bring back now.
+	Messages uint64 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
+	// The same as a command line for a POSIX shell.
+	Command       string `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreOffer) Reset() {
+	*x = RestoreOffer{}
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreOffer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreOffer) ProtoMessage() {}
+
+func (x *RestoreOffer) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreOffer.ProtoReflect.Descriptor instead.
+func (*RestoreOffer) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RestoreOffer) GetRequest() *RestoreKeptRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *RestoreOffer) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *RestoreOffer) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 // KeptGap counts the messages of a queue that are missing for one cause.
 type KeptGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -278,14 +369,18 @@ type KeptGap struct {
 	// Their number.
 	Messages uint64 `protobuf:"varint,3,opt,name=messages,proto3" json:"messages,omitempty"`
 	// When it last happened.
-	Last          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"`
+	Last *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"`
+	// The virtual host.
+	Vhost string `protobuf:"bytes,5,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// See Kept.kind.
+	Kind          string `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeptGap) Reset() {
 	*x = KeptGap{}
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -297,7 +392,7 @@ func (x *KeptGap) String() string {
 func (*KeptGap) ProtoMessage() {}
 
 func (x *KeptGap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -310,7 +405,7 @@ func (x *KeptGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptGap.ProtoReflect.Descriptor instead.
 func (*KeptGap) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KeptGap) GetQueue() string {
@@ -341,6 +436,20 @@ func (x *KeptGap) GetLast() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *KeptGap) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *KeptGap) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
 // RestoreKeptRequest selects kept messages of one queue.
 type RestoreKeptRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -348,7 +457,7 @@ type RestoreKeptRequest struct {
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// The queue that they left.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// See Kept.reason. The default is all but acknowledged.
+	// See Kept.reason; the names in losses and in the history are accepted too. The default is all but acknowledged.
 	Reasons []string `protobuf:"bytes,3,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	// Only those stored at or after this time.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
@@ -359,14 +468,16 @@ type RestoreKeptRequest struct {
 	// An existing queue that gets them instead.
 	To string `protobuf:"bytes,7,opt,name=to,proto3" json:"to,omitempty"`
 	// Count them, and change nothing.
-	DryRun        bool `protobuf:"varint,8,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,8,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// queue, stream or exchange. It is needed only if the name stands for several of them.
+	Kind          string `protobuf:"bytes,9,opt,name=kind,proto3" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreKeptRequest) Reset() {
 	*x = RestoreKeptRequest{}
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +489,7 @@ func (x *RestoreKeptRequest) String() string {
 func (*RestoreKeptRequest) ProtoMessage() {}
 
 func (x *RestoreKeptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +502,7 @@ func (x *RestoreKeptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeptRequest.ProtoReflect.Descriptor instead.
 func (*RestoreKeptRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RestoreKeptRequest) GetVhost() string {
@@ -450,6 +561,13 @@ func (x *RestoreKeptRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *RestoreKeptRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
 // RestoreKeptResponse has the totals so far.
 type RestoreKeptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -462,14 +580,16 @@ type RestoreKeptResponse struct {
 	// Bindings that were declared again.
 	Bindings uint32 `protobuf:"varint,4,opt,name=bindings,proto3" json:"bindings,omitempty"`
 	// What could not be brought back, or may be lost again.
-	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// What the name stands for: queue, stream or exchange.
+	Kind          string `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreKeptResponse) Reset() {
 	*x = RestoreKeptResponse{}
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +601,7 @@ func (x *RestoreKeptResponse) String() string {
 func (*RestoreKeptResponse) ProtoMessage() {}
 
 func (x *RestoreKeptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +614,7 @@ func (x *RestoreKeptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeptResponse.ProtoReflect.Descriptor instead.
 func (*RestoreKeptResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RestoreKeptResponse) GetRestored() uint64 {
@@ -532,20 +652,29 @@ func (x *RestoreKeptResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *RestoreKeptResponse) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
 // EraseKeptRequest names a queue, which need not exist.
 type EraseKeptRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The virtual host.
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Name of the queue.
-	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// See RestoreKeptRequest.kind.
+	Kind          string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EraseKeptRequest) Reset() {
 	*x = EraseKeptRequest{}
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -557,7 +686,7 @@ func (x *EraseKeptRequest) String() string {
 func (*EraseKeptRequest) ProtoMessage() {}
 
 func (x *EraseKeptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -570,7 +699,7 @@ func (x *EraseKeptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseKeptRequest.ProtoReflect.Descriptor instead.
 func (*EraseKeptRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *EraseKeptRequest) GetVhost() string {
@@ -587,6 +716,13 @@ func (x *EraseKeptRequest) GetName() string {
 	return ""
 }
 
+func (x *EraseKeptRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
 // EraseKeptResponse says what is gone.
 type EraseKeptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -598,7 +734,7 @@ type EraseKeptResponse struct {
 
 func (x *EraseKeptResponse) Reset() {
 	*x = EraseKeptResponse{}
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +746,7 @@ func (x *EraseKeptResponse) String() string {
 func (*EraseKeptResponse) ProtoMessage() {}
 
 func (x *EraseKeptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_undo_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_undo_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +759,7 @@ func (x *EraseKeptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseKeptResponse.ProtoReflect.Descriptor instead.
 func (*EraseKeptResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_undo_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *EraseKeptResponse) GetMessages() uint64 {
@@ -647,7 +783,7 @@ const file_proto_admin_v1_undo_proto_rawDesc = "" +
 	"\x10ListKeptResponse\x12*\n" +
 	"\x04kept\x18\x01 \x03(\v2\x16.brokerd.admin.v1.KeptR\x04kept\x12-\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x19.brokerd.admin.v1.KeptGapR\x04gaps\x12+\n" +
-	"\x11unreachable_nodes\x18\x03 \x03(\tR\x10unreachableNodes\"\x98\x02\n" +
+	"\x11unreachable_nodes\x18\x03 \x03(\tR\x10unreachableNodes\"\xfc\x02\n" +
 	"\x04Kept\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
@@ -656,12 +792,22 @@ const file_proto_admin_v1_undo_proto_rawDesc = "" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x120\n" +
 	"\x05first\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x124\n" +
-	"\aexpires\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x81\x01\n" +
+	"\aexpires\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x14\n" +
+	"\x05vhost\x18\t \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04kind\x18\n" +
+	" \x01(\tR\x04kind\x128\n" +
+	"\arestore\x18\v \x01(\v2\x1e.brokerd.admin.v1.RestoreOfferR\arestore\"\x84\x01\n" +
+	"\fRestoreOffer\x12>\n" +
+	"\arequest\x18\x01 \x01(\v2$.brokerd.admin.v1.RestoreKeptRequestR\arequest\x12\x1a\n" +
+	"\bmessages\x18\x02 \x01(\x04R\bmessages\x12\x18\n" +
+	"\acommand\x18\x03 \x01(\tR\acommand\"\xab\x01\n" +
 	"\aKeptGap\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1a\n" +
 	"\bmessages\x18\x03 \x01(\x04R\bmessages\x12.\n" +
-	"\x04last\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\"\x9e\x02\n" +
+	"\x04last\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x14\n" +
+	"\x05vhost\x18\x05 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04kind\x18\x06 \x01(\tR\x04kind\"\xb2\x02\n" +
 	"\x12RestoreKeptRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -670,16 +816,19 @@ const file_proto_admin_v1_undo_proto_rawDesc = "" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x127\n" +
 	"\x06filter\x18\x06 \x01(\v2\x1f.brokerd.admin.v1.MessageFilterR\x06filter\x12\x0e\n" +
 	"\x02to\x18\a \x01(\tR\x02to\x12\x17\n" +
-	"\adry_run\x18\b \x01(\bR\x06dryRun\"\x9f\x01\n" +
+	"\adry_run\x18\b \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04kind\x18\t \x01(\tR\x04kind\"\xb3\x01\n" +
 	"\x13RestoreKeptResponse\x12\x1a\n" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\x04R\awaiting\x12\x1a\n" +
 	"\bdeclared\x18\x03 \x01(\bR\bdeclared\x12\x1a\n" +
 	"\bbindings\x18\x04 \x01(\rR\bbindings\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"<\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x12\n" +
+	"\x04kind\x18\x06 \x01(\tR\x04kind\"P\n" +
 	"\x10EraseKeptRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"/\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\"/\n" +
 	"\x11EraseKeptResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages2\x94\x02\n" +
 	"\vUndoService\x12Q\n" +
@@ -699,40 +848,43 @@ func file_proto_admin_v1_undo_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_undo_proto_rawDescData
 }
 
-var file_proto_admin_v1_undo_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_proto_admin_v1_undo_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_proto_admin_v1_undo_proto_goTypes = []any{
 	(*ListKeptRequest)(nil),       // 0: brokerd.admin.v1.ListKeptRequest
 	(*ListKeptResponse)(nil),      // 1: brokerd.admin.v1.ListKeptResponse
 	(*Kept)(nil),                  // 2: brokerd.admin.v1.Kept
-	(*KeptGap)(nil),               // 3: brokerd.admin.v1.KeptGap
-	(*RestoreKeptRequest)(nil),    // 4: brokerd.admin.v1.RestoreKeptRequest
-	(*RestoreKeptResponse)(nil),   // 5: brokerd.admin.v1.RestoreKeptResponse
-	(*EraseKeptRequest)(nil),      // 6: brokerd.admin.v1.EraseKeptRequest
-	(*EraseKeptResponse)(nil),     // 7: brokerd.admin.v1.EraseKeptResponse
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
-	(*MessageFilter)(nil),         // 9: brokerd.admin.v1.MessageFilter
+	(*RestoreOffer)(nil),          // 3: brokerd.admin.v1.RestoreOffer
+	(*KeptGap)(nil),               // 4: brokerd.admin.v1.KeptGap
+	(*RestoreKeptRequest)(nil),    // 5: brokerd.admin.v1.RestoreKeptRequest
+	(*RestoreKeptResponse)(nil),   // 6: brokerd.admin.v1.RestoreKeptResponse
+	(*EraseKeptRequest)(nil),      // 7: brokerd.admin.v1.EraseKeptRequest
+	(*EraseKeptResponse)(nil),     // 8: brokerd.admin.v1.EraseKeptResponse
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*MessageFilter)(nil),         // 10: brokerd.admin.v1.MessageFilter
 }
 var file_proto_admin_v1_undo_proto_depIdxs = []int32{
 	2,  // 0: brokerd.admin.v1.ListKeptResponse.kept:type_name -> brokerd.admin.v1.Kept
-	3,  // 1: brokerd.admin.v1.ListKeptResponse.gaps:type_name -> brokerd.admin.v1.KeptGap
-	8,  // 2: brokerd.admin.v1.Kept.first:type_name -> google.protobuf.Timestamp
-	8,  // 3: brokerd.admin.v1.Kept.last:type_name -> google.protobuf.Timestamp
-	8,  // 4: brokerd.admin.v1.Kept.expires:type_name -> google.protobuf.Timestamp
-	8,  // 5: brokerd.admin.v1.KeptGap.last:type_name -> google.protobuf.Timestamp
-	8,  // 6: brokerd.admin.v1.RestoreKeptRequest.since:type_name -> google.protobuf.Timestamp
-	8,  // 7: brokerd.admin.v1.RestoreKeptRequest.until:type_name -> google.protobuf.Timestamp
-	9,  // 8: brokerd.admin.v1.RestoreKeptRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	0,  // 9: brokerd.admin.v1.UndoService.ListKept:input_type -> brokerd.admin.v1.ListKeptRequest
-	4,  // 10: brokerd.admin.v1.UndoService.RestoreKept:input_type -> brokerd.admin.v1.RestoreKeptRequest
-	6,  // 11: brokerd.admin.v1.UndoService.EraseKept:input_type -> brokerd.admin.v1.EraseKeptRequest
-	1,  // 12: brokerd.admin.v1.UndoService.ListKept:output_type -> brokerd.admin.v1.ListKeptResponse
-	5,  // 13: brokerd.admin.v1.UndoService.RestoreKept:output_type -> brokerd.admin.v1.RestoreKeptResponse
-	7,  // 14: brokerd.admin.v1.UndoService.EraseKept:output_type -> brokerd.admin.v1.EraseKeptResponse
-	12, // [12:15] is the sub-list for method output_type
-	9,  // [9:12] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	4,  // 1: brokerd.admin.v1.ListKeptResponse.gaps:type_name -> brokerd.admin.v1.KeptGap
+	9,  // 2: brokerd.admin.v1.Kept.first:type_name -> google.protobuf.Timestamp
+	9,  // 3: brokerd.admin.v1.Kept.last:type_name -> google.protobuf.Timestamp
+	9,  // 4: brokerd.admin.v1.Kept.expires:type_name -> google.protobuf.Timestamp
+	3,  // 5: brokerd.admin.v1.Kept.restore:type_name -> brokerd.admin.v1.RestoreOffer
+	5,  // 6: brokerd.admin.v1.RestoreOffer.request:type_name -> brokerd.admin.v1.RestoreKeptRequest
+	9,  // 7: brokerd.admin.v1.KeptGap.last:type_name -> google.protobuf.Timestamp
+	9,  // 8: brokerd.admin.v1.RestoreKeptRequest.since:type_name -> google.protobuf.Timestamp
+	9,  // 9: brokerd.admin.v1.RestoreKeptRequest.until:type_name -> google.protobuf.Timestamp
+	10, // 10: brokerd.admin.v1.RestoreKeptRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	0,  // 11: brokerd.admin.v1.UndoService.ListKept:input_type -> brokerd.admin.v1.ListKeptRequest
+	5,  // 12: brokerd.admin.v1.UndoService.RestoreKept:input_type -> brokerd.admin.v1.RestoreKeptRequest
+	7,  // 13: brokerd.admin.v1.UndoService.EraseKept:input_type -> brokerd.admin.v1.EraseKeptRequest
+	1,  // 14: brokerd.admin.v1.UndoService.ListKept:output_type -> brokerd.admin.v1.ListKeptResponse
+	6,  // 15: brokerd.admin.v1.UndoService.RestoreKept:output_type -> brokerd.admin.v1.RestoreKeptResponse
+	8,  // 16: brokerd.admin.v1.UndoService.EraseKept:output_type -> brokerd.admin.v1.EraseKeptResponse
+	14, // [14:17] is the sub-list for method output_type
+	11, // [11:14] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_undo_proto_init() }
@@ -747,7 +899,7 @@ func file_proto_admin_v1_undo_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_undo_proto_rawDesc), len(file_proto_admin_v1_undo_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

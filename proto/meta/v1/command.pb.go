@@ -1316,6 +1316,7 @@ type DeleteExchange struct {
 	Vhost         []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	IfUnused      bool                   `protobuf:"varint,3,opt,name=if_unused,json=ifUnused,proto3" json:"if_unused,omitempty"`
+	Shelve        int64                  `protobuf:"varint,7,opt,name=shelve,proto3" json:"shelve,omitempty"` // as in DeleteQueue, for the delayed messages. Since version 18
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1369,6 +1370,13 @@ func (x *DeleteExchange) GetIfUnused() bool {
 		return x.IfUnused
 	}
 	return false
+}
+
+func (x *DeleteExchange) GetShelve() int64 {
+	if x != nil {
+		return x.Shelve
+	}
+	return 0
 }
 
 type DeleteQueue struct {
@@ -2463,11 +2471,12 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\fR\x04user\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x1a\n" +
 	"\bexchange\x18\x03 \x01(\fR\bexchange\x12\x10\n" +
-	"\x03all\x18\x04 \x01(\bR\x03all\"W\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\"o\n" +
 	"\x0eDeleteExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1b\n" +
-	"\tif_unused\x18\x03 \x01(\bR\bifUnused\"_\n" +
+	"\tif_unused\x18\x03 \x01(\bR\bifUnused\x12\x16\n" +
+	"\x06shelve\x18\a \x01(\x03R\x06shelve\"_\n" +
 	"\vDeleteQueue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x0e\n" +

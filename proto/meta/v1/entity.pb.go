@@ -789,7 +789,9 @@ type Shelved struct {
 	Vhost         []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Bindings      []*Binding             `protobuf:"bytes,3,rep,name=bindings,proto3" json:"bindings,omitempty"`
-	Age           int64                  `protobuf:"varint,4,opt,name=age,proto3" json:"age,omitempty"` // milliseconds for which the deletion can be undone
+	Age           int64                  `protobuf:"varint,4,opt,name=age,proto3" json:"age,omitempty"`          // milliseconds for which the deletion can be undone
+	Stream        bool                   `protobuf:"varint,5,opt,name=stream,proto3" json:"stream,omitempty"`    // Since version 18
+	Exchange      *Exchange              `protobuf:"bytes,6,opt,name=exchange,proto3" json:"exchange,omitempty"` // set if the queue held its delayed messages. Since version 18
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -850,6 +852,20 @@ func (x *Shelved) GetAge() int64 {
 		return x.Age
 	}
 	return 0
+}
+
+func (x *Shelved) GetStream() bool {
+	if x != nil {
+		return x.Stream
+	}
+	return false
+}
+
+func (x *Shelved) GetExchange() *Exchange {
+	if x != nil {
+		return x.Exchange
+	}
+	return nil
 }
 
 // ReplicaGroup is a Raft group that replicates a set of quorum queues. Since version 5.
@@ -1662,12 +1678,14 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x06paused\x18\x12 \x01(\bR\x06paused\x12+\n" +
 	"\x11strict_priorities\x18\x13 \x01(\bR\x10strictPriorities\x12\x18\n" +
 	"\acreator\x18\x14 \x01(\fR\acreator\x122\n" +
-	"\ashelved\x18\x18 \x01(\v2\x18.brokerd.meta.v1.ShelvedR\ashelved\"{\n" +
+	"\ashelved\x18\x18 \x01(\v2\x18.brokerd.meta.v1.ShelvedR\ashelved\"\xca\x01\n" +
 	"\aShelved\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x124\n" +
 	"\bbindings\x18\x03 \x03(\v2\x18.brokerd.meta.v1.BindingR\bbindings\x12\x10\n" +
-	"\x03age\x18\x04 \x01(\x03R\x03age\"\xa0\x01\n" +
+	"\x03age\x18\x04 \x01(\x03R\x03age\x12\x16\n" +
+	"\x06stream\x18\x05 \x01(\bR\x06stream\x125\n" +
+	"\bexchange\x18\x06 \x01(\v2\x19.brokerd.meta.v1.ExchangeR\bexchange\"\xa0\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +
@@ -1778,13 +1796,14 @@ var file_proto_meta_v1_entity_proto_depIdxs = []int32{
 	5,  // 1: brokerd.meta.v1.Queue.owner:type_name -> brokerd.meta.v1.Owner
 	8,  // 2: brokerd.meta.v1.Queue.shelved:type_name -> brokerd.meta.v1.Shelved
 	10, // 3: brokerd.meta.v1.Shelved.bindings:type_name -> brokerd.meta.v1.Binding
-	0,  // 4: brokerd.meta.v1.Binding.destination_kind:type_name -> brokerd.meta.v1.DestinationKind
-	5,  // 5: brokerd.meta.v1.Assignment.owner:type_name -> brokerd.meta.v1.Owner
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	6,  // 4: brokerd.meta.v1.Shelved.exchange:type_name -> brokerd.meta.v1.Exchange
+	0,  // 5: brokerd.meta.v1.Binding.destination_kind:type_name -> brokerd.meta.v1.DestinationKind
+	5,  // 6: brokerd.meta.v1.Assignment.owner:type_name -> brokerd.meta.v1.Owner
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_entity_proto_init() }

@@ -144,13 +144,16 @@ var exchangesDelete = Verb{
 	Subject: "exchange", Args: AtMost(1, "one name"), Complete: completeExchanges,
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("if-unused", false, "only if nothing is bound to it")
+		foreverFlag(fs)
 	},
 	Question: "Delete exchange %[1]q in virtual host %[2]q with its bindings",
 	Run: func(c *Call) error {
-		_, err := c.exchanges().DeleteExchange(c.Ctx, &adminv1.DeleteExchangeRequest{Vhost: c.VHost, Name: c.name, IfUnused: c.Bool("if-unused")})
+		r, err := c.exchanges().DeleteExchange(c.Ctx, &adminv1.DeleteExchangeRequest{Vhost: c.VHost, Name: c.name, IfUnused: c.Bool("if-unused"),
+			Forever: c.Bool("forever")})
 		if err != nil {
 			return err
 		}
+		defer c.offerUndo("exchange", "deleted", r.GetKeptSince())
 		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.VHost}},
 			"deleted exchange %q in virtual host %q", c.name, c.VHost)
 	},

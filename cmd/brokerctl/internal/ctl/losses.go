@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -26,20 +27,38 @@ var lossColumns = output.Columns[*adminv1.LostMessages]{
 	{Name: "routing_keys", Get: func(l *adminv1.LostMessages) any { return l.GetRoutingKeys() }},
 	{Name: "nearest_binding", Get: func(l *adminv1.LostMessages) any { return l.GetNearestBinding() }},
 	{Name: "clients", Get: func(l *adminv1.LostMessages) any { return l.GetClients() }},
+	{Name: "restorable", Get: func(l *adminv1.LostMessages) any { return l.GetRestore().GetMessages() }, Extra: true},
+	{Name: "restore", Get: func(l *adminv1.LostMessages) any { return l.GetRestore().GetCommand() }, Extra: true},
+	{Name: "restore_note", Get: func(l *adminv1.LostMessages) any { return l.GetRestoreNote() }, Extra: true},
 }
 
 var LossesCommand = Verb{
 	Use: "losses", Short: "Show the messages that reached neither a consumer nor a dead-letter queue, and why",
 	Columns: lossColumns.Names(),
-	Long:    "losses covers all virtual hosts or that of --vhost, and deleted queues too. Only unexpected losses give warnings.",
+	Long: "losses covers all virtual hosts or that of --vhost, and deleted queues too. Only unexpected losses give warnings.\n" +
+		"Below the table, each loss has the command that brings its messages back, or the reason why there is none.",
 	Example: "brokerctl losses --queue audit --since 7d",
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("since", "24h", "from this time on: a date, RFC 3339, or an age")
 		fs.String("queue", "", "only this queue")
 		fs.String("exchange", "", "only this exchange; amq.default is the default exchange")
 	},
-	Run:   func(c *Call) error { return List(c, lossColumns, c.losses) },
+	Run:   func(c *Call) error { return listWithAdvice(c, lossColumns, c.losses, lossAdvice) },
 	Verbs: []Verb{lossesIntend},
+}
+
+func lossAdvice(l *adminv1.LostMessages) (text, command string) {
+	text = fmt.Sprintf("%s %q in %q, %d %s: ", l.GetKind(), l.GetName(), l.GetVhost(), l.GetMessages(), l.GetReason())
+	r, note := l.GetRestore(), l.GetRestoreNote()
+	switch {
+	case r == nil && (note == "" || l.GetStatus() == "restored"): // a node before 0.6.0 has no note
+		return "", ""
+	case r == nil:
+		return text + "no restore: " + note, ""
+	case note != "":
+		note = " (" + note + ")"
+	}
+	return fmt.Sprintf("%sto bring back %d%s:", text, r.GetMessages(), note), r.GetCommand()
 }
 
 func (c *Call) losses(string) (p Page[*adminv1.LostMessages], _ error) {

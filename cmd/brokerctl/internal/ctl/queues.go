@@ -193,7 +193,7 @@ var queuesDelete = Verb{
 			return err
 		}
 		messages := r.GetMessages()
-		defer c.offerUndo("deleted", r.GetKeptSince())
+		defer c.offerUndo(r.GetKeptKind(), "deleted", r.GetKeptSince())
 		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.VHost}, {Name: "messages", Value: messages}},
 			"deleted queue %q in virtual host %q with %d messages", c.name, c.VHost, messages)
 	},
@@ -216,7 +216,7 @@ var queuesPurge = Verb{
 			return err
 		}
 		messages := r.GetMessages()
-		defer c.offerUndo("purged", r.GetKeptSince())
+		defer c.offerUndo("queue", "purged", r.GetKeptSince())
 		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.VHost}, {Name: "messages", Value: messages}},
 			"removed %d messages of queue %q in virtual host %q", messages, c.name, c.VHost)
 	},

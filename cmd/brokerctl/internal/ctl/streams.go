@@ -186,6 +186,7 @@ func (c *Call) about(more ...output.Member) output.Object {
 var streamsDelete = Verb{
 	Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a stream with its messages and stored offsets",
 	Example: "brokerctl streams delete clicks --yes",
+	Flags:   foreverFlag,
 	Subject: "stream", Args: AtMost(1, "one name"), Complete: completeStreams,
 	Run: func(c *Call) error {
 		if _, err := c.GetStream(c.name); err != nil {
@@ -194,9 +195,11 @@ var streamsDelete = Verb{
 		if err := c.confirm("Delete stream %q in virtual host %q with its messages", c.name, c.VHost); err != nil {
 			return err
 		}
-		if _, err := c.DeleteQueue(c.name, false, false); err != nil {
+		r, err := c.Queues().DeleteQueue(c.Ctx, &adminv1.DeleteQueueRequest{Vhost: c.VHost, Name: c.name, Forever: c.Bool("forever")})
+		if err != nil {
 			return err
 		}
+		defer c.offerUndo("stream", "deleted", r.GetKeptSince())
 		return c.done(c.about(), "deleted stream %q in virtual host %q", c.name, c.VHost)
 	},
 }

@@ -5,20 +5,24 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/offer"
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var UndoCommand = noun("undo", "", "Bring back messages that were purged, dropped or acknowledged, and deleted queues",
+var UndoCommand = noun("undo", "", "Bring back messages that were purged, dropped or acknowledged, and deleted queues and streams",
 	undoList, undoRestore, undoErase, undoDefault)
 
 func (c *Call) undo() adminv1.UndoServiceClient { return adminv1.NewUndoServiceClient(c.conn) }
@@ -32,15 +36,25 @@ var keptColumns = output.Columns[*adminv1.Kept]{
 	{Name: "expires", Get: func(k *adminv1.Kept) any { return moment(k.GetExpires()) }},
 	{Name: "bytes", Get: func(k *adminv1.Kept) any { return k.GetBytes() }, Extra: true},
 	{Name: "waiting", Get: func(k *adminv1.Kept) any { return k.GetWaiting() }, Extra: true},
+	{Name: "vhost", Get: func(k *adminv1.Kept) any { return k.GetVhost() }, Extra: true},
+	{Name: "kind", Get: func(k *adminv1.Kept) any { return k.GetKind() }, Extra: true},
+	{Name: "restore", Get: func(k *adminv1.Kept) any { return k.GetRestore().GetCommand() }, Extra: true},
 }
 
 var undoList = Verb{
-	Use: "list [QUEUE]", Aliases: []string{"ls"}, Short: "List what can be brought back in a virtual host",
+	Use: "list [QUEUE]", Aliases: []string{"ls"}, Short: "List what can be brought back, and the commands for that",
 	Columns: keptColumns.Names(), Example: "brokerctl undo list",
 	Subject: "queue", Optional: true, Args: AtMost(1, "one name"), Complete: completeQueues,
-	Run: func(c *Call) error {
-		return List(c, keptColumns, func(string) (p Page[*adminv1.Kept], _ error) {
-			r, err := c.undo().ListKept(c.Ctx, &adminv1.ListKeptRequest{Vhost: c.VHost, Name: c.name})
+	Flags: everyVHost,
+	Run: inVHosts(func(c *Call, vhost string) error {
+		columns := slices.Clone(keptColumns)
+		for i := range columns {
+			if columns[i].Name == "vhost" {
+				columns[i].Extra = vhost != ""
+			}
+		}
+		return listWithAdvice(c, columns, func(string) (p Page[*adminv1.Kept], _ error) {
+			r, err := c.undo().ListKept(c.Ctx, &adminv1.ListKeptRequest{Vhost: vhost, Name: c.name})
 			for _, g := range r.GetGaps() {
 				c.Warn("%d messages of queue %q cannot be brought back: %s", g.GetMessages(), g.GetQueue(), g.GetCause())
 			}
@@ -49,20 +63,56 @@ var undoList = Verb{
 			}
 			p.Items = r.GetKept()
 			return p, err
-		})
-	},
+		}, keptAdvice)
+	}),
+}
+
+func keptAdvice(k *adminv1.Kept) (text, command string) {
+	if k.GetRestore() == nil { // a node before 0.6.0
+		return "", ""
+	}
+	return fmt.Sprintf("%s %q in %q, %d %s: to bring back all:", k.GetKind(), k.GetQueue(), k.GetVhost(), k.GetMessages(), k.GetReason()),
+		k.GetRestore().GetCommand()
+}
+
+// listWithAdvice is List. Below the default table it prints the advice for each row, on standard error.
+// A command gets a line of its own, because a column would be cut to the terminal's width.
+func listWithAdvice[T any](c *Call, columns output.Columns[T], fetch Fetcher[T], advise func(T) (text, command string)) error {
+	var last Page[T]
+	err := List(c, columns, func(token string) (_ Page[T], err error) {
+		last, err = fetch(token)
+		return last, err
+	})
+	if err != nil || c.Format != output.Table || len(c.Columns) > 0 || c.NoHeaders {
+		return err
+	}
+	for _, item := range last.Items {
+		text, command := advise(item)
+		if text != "" {
+			fmt.Fprintf(c.Cmd.ErrOrStderr(), "\n%s\n", output.Clean(text))
+		}
+		if command != "" {
+			fmt.Fprintf(c.Cmd.ErrOrStderr(), "  %s\n", output.Clean(command))
+		}
+	}
+	return nil
+}
+
+func kindFlag(fs *pflag.FlagSet) {
+	fs.String("kind", "", "only the queue, stream or exchange, if the name stands for several")
 }
 
 var undoRestore = Verb{
-	Use: "restore QUEUE", Short: "Append kept messages to their queue, and bring it back if it was deleted",
+	Use: "restore QUEUE", Short: "Append kept messages to their queue, and bring back a deleted queue, stream or delaying exchange",
 	Example: "brokerctl undo restore orders\nbrokerctl undo restore orders --reason acknowledged --since 1h --dry-run",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("reason", "", "only these reasons of undo list, separated by commas (all but acknowledged)")
+		fs.String("reason", "", "only these reasons of undo list, losses or history, separated by commas (all but acknowledged)")
 		fs.String("since", "", "only what left from this time on: a date, RFC 3339, or an age such as 10m")
 		fs.String("until", "", "only what left up to this time")
 		fs.String("to", "", "append them to this queue instead")
 		fs.Bool("dry-run", false, "only count them")
+		kindFlag(fs)
 		messageFilterFlags(fs, true)
 	},
 	Run: runUndoRestore,
@@ -75,7 +125,8 @@ func runUndoRestore(c *Call) error {
 	if err := cmp.Or(badFilter, badSince, badUntil); err != nil {
 		return err
 	}
-	r := &adminv1.RestoreKeptRequest{Vhost: c.VHost, Name: c.name, Since: since, Until: until, Filter: filter, To: c.Text("to"), DryRun: c.Bool("dry-run")}
+	r := &adminv1.RestoreKeptRequest{Vhost: c.VHost, Name: c.name, Since: since, Until: until, Filter: filter,
+		Kind: c.Text("kind"), To: c.Text("to"), DryRun: c.Bool("dry-run")}
 	if c.Text("reason") != "" {
 		r.Reasons = strings.Split(c.Text("reason"), ",")
 	}
@@ -97,9 +148,13 @@ func runUndoRestore(c *Call) error {
 	for _, w := range last.GetWarnings() {
 		c.Warn("%s", w)
 	}
-	text := fmt.Sprintf("%d messages to queue %q", last.GetRestored(), cmp.Or(r.To, c.name))
+	kind := cmp.Or(last.GetKind(), "queue")
+	if kind == "exchange" && r.To != "" {
+		kind = "queue"
+	}
+	text := fmt.Sprintf("%d messages to %s %q", last.GetRestored(), kind, cmp.Or(r.To, c.name))
 	if last.GetDeclared() {
-		text += ", and the queue itself"
+		text += ", and the " + kind + " itself"
 	}
 	if last.GetBindings() > 0 {
 		text += fmt.Sprintf(", with %d bindings", last.GetBindings())
@@ -157,12 +212,13 @@ var undoErase = Verb{
 	Use: "erase QUEUE", Short: "Erase all that is kept of a queue",
 	Example: "brokerctl undo erase orders --yes",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
+	Flags:    kindFlag,
 	Question: "Erase the kept messages of queue %[1]q in virtual host %[2]q",
 	Run: func(c *Call) error {
 		ctx, cancel := c.longBounds()
 		defer cancel()
 		stop := c.undoProgress("erasing", new(atomic.Uint64))
-		r, err := c.undo().EraseKept(ctx, &adminv1.EraseKeptRequest{Vhost: c.VHost, Name: c.name})
+		r, err := c.undo().EraseKept(ctx, &adminv1.EraseKeptRequest{Vhost: c.VHost, Name: c.name, Kind: c.Text("kind")})
 		if stop(); err != nil {
 			return err
 		}
@@ -171,24 +227,37 @@ var undoErase = Verb{
 }
 
 var undoDefault = Verb{
-	Use: "default AGE", Short: "Set how long lost messages are kept where no policy says so: in the cluster, or in --vhost",
+	Use: "default [AGE]", Short: "Set how long lost messages are kept where no policy says so: in the cluster, or in --vhost",
 	Example: "brokerctl undo default 1D\nbrokerctl undo default off --vhost /",
 	Args:    AtMost(1, "one age"),
-	Flags:   func(fs *pflag.FlagSet) { fs.String("replay", "", "also keep acknowledged messages, for this long") },
+	Flags: func(fs *pflag.FlagSet) {
+		fs.String("replay", "", "also keep acknowledged messages for this long, or off (default: as it is)")
+	},
 	Run: func(c *Call) error {
-		if len(c.Args) == 0 {
+		if len(c.Args) == 0 && !c.Changed("replay") {
 			return Usagef("give an age such as 1D, or off")
 		}
-		ages := map[string]string{"undo": rabbitAge(c.Args[0])}
+		p, where := &adminv1.Parameter{Vhost: c.ChosenVHost(), Name: meta.UndoDefaults}, "the cluster"
+		if p.Vhost != "" {
+			p.Component, where = meta.UndoDefaults, fmt.Sprintf("virtual host %q", p.Vhost)
+		}
+		old, err := c.parameters().GetParameter(c.Ctx, &adminv1.GetParameterRequest{Vhost: p.Vhost, Component: p.Component, Name: p.Name})
+		if err != nil && status.Code(err) != codes.NotFound {
+			return err
+		}
+		ages, _ := policy.ParseUndoDefaults([]byte(old.GetParameter().GetValue())) // invalid ones have no effect
+		if ages == nil {
+			ages = map[string]string{}
+		}
+		if len(c.Args) > 0 {
+			ages["undo"] = rabbitAge(c.Args[0])
+		}
 		if c.Changed("replay") {
 			ages["replay"] = rabbitAge(c.Text("replay"))
 		}
 		value, _ := json.Marshal(ages) // strings always encode
-		p, where := &adminv1.Parameter{Vhost: c.ChosenVHost(), Name: meta.UndoDefaults, Value: string(value)}, "the cluster"
-		if p.Vhost != "" {
-			p.Component, where = meta.UndoDefaults, fmt.Sprintf("virtual host %q", p.Vhost)
-		}
-		if _, err := adminv1.NewParameterServiceClient(c.conn).PutParameter(c.Ctx, &adminv1.PutParameterRequest{Parameter: p}); err != nil {
+		p.Value = string(value)
+		if _, err := c.PutParameter(p); err != nil {
 			return err
 		}
 		return c.done(output.Object{{Name: "vhost", Value: p.Vhost}, {Name: "undo", Value: ages["undo"]}, {Name: "replay", Value: ages["replay"]}},
@@ -199,10 +268,9 @@ var undoDefault = Verb{
 func foreverFlag(fs *pflag.FlagSet) { fs.Bool("forever", false, "keep nothing for undo restore") }
 
 // offerUndo tells how to undo a purge or a deletion, if that is possible.
-func (c *Call) offerUndo(reason string, since *timestamppb.Timestamp) {
-	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+func (c *Call) offerUndo(kind, reason string, since *timestamppb.Timestamp) {
 	if since != nil && c.Format == output.Table {
-		c.Warn("to take this back: brokerctl undo restore --name=%s --vhost=%s --reason %s --since %s",
-			quote(c.name), quote(c.VHost), reason, since.AsTime().Truncate(time.Millisecond).Format(time.RFC3339Nano))
+		r := &adminv1.RestoreKeptRequest{Vhost: c.VHost, Kind: kind, Name: c.name, Reasons: []string{reason}, Since: since}
+		c.Warn("to take this back: %s", offer.Command(r))
 	}
 }
