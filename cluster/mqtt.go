@@ -25,7 +25,8 @@ type MQTT struct {
 	budget mqttstore.Budget // of all stores on this node
 	wills  wills
 
-	knowsSparkplug atomic.Bool // spares each message a look at all nodes
+	knowsSparkplug atomic.Bool                 // spares each message a look at all nodes
+	awaitsOlder    atomic.Pointer[func() bool] // see KeepDeletionsWhile
 }
 
 // open creates the hub and the client of the stores. setTap is pubsub.Options.SetTap.

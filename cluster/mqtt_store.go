@@ -16,6 +16,9 @@ func (mq *MQTT) Store() *mqttstore.Client { return mq.store }
 // MQTTStore is MQTT.Store. It may be used after Close.
 func (a *Access) MQTTStore() *mqttstore.Client { return a.broker.mqtt.store }
 
+// KeepDeletionsWhile sets mqttstore.Options.AwaitsOlder for all stores.
+func (mq *MQTT) KeepDeletionsWhile(awaitsOlder func() bool) { mq.awaitsOlder.Store(&awaitsOlder) }
+
 // Stores yields the vhosts and stats of the stores that this node leads.
 func (mq *MQTT) Stores(yield func(string, mqttstore.Stats) bool) {
 	s := mq.cluster.State()
@@ -111,7 +114,11 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 func (mq *MQTT) newEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
 	routes := func() *routing.VHost { return mq.routing.Load().VHost(q.VHost) }
 	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log.(mqttstore.Log), States: o.Recovered.States, Limit: mq.opts.MaxRetainedBytes,
-		Clock:  o.Clock,
+		Clock: o.Clock, VHost: q.VHost, State: mq.cluster.State,
+		AwaitsOlder: func() bool {
+			awaits := mq.awaitsOlder.Load()
+			return awaits != nil && (*awaits)()
+		},
 		Routes: routes, Spawn: mq.tasks.Spawn, Logger: mq.log.With("vhost", q.VHost),
 		Nodes: willNodes{mq.cluster}, Budget: &mq.budget,
 		PublishWill: func(ctx context.Context, by mqttstore.Author, data []byte) bool {

@@ -64,6 +64,9 @@ func (c content) appendCargo(list []*[]byte) []*[]byte {
 		for i := range c.Store.Retained {
 			list = append(list, &c.Store.Retained[i].Record)
 		}
+		for i := range c.Store.Waiting {
+			list = append(list, &c.Store.Waiting[i].Data)
+		}
 	}
 	return list
 }

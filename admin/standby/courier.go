@@ -147,11 +147,14 @@ func (c content) count() (n uint64) {
 		}
 	case c.Store != nil:
 		n = uint64(len(c.Store.Retained))
+		for _, w := range c.Store.Waiting {
+			n += w.Count
+		}
 	}
 	return n
 }
 
-// with returns h and the first n messages of c. A repeated retained message has no effect.
+// with returns h and the first n messages of c. An MQTT store recognizes repetitions itself.
 func (h holding) with(c content, n uint64) *holding {
 	if c.Stream != nil {
 		h.Stream = streamHolding{Next: c.Stream.Next}

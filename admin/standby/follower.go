@@ -55,9 +55,10 @@ type replica struct {
 	// cut covers the messages of the last complete round, and reach also those that came since.
 	cut, reach queue.Reach
 	// The rest waits for a complete round.
-	gone  []queue.Range
-	keys  []byte
-	names map[name]value
+	gone   []queue.Range
+	keys   []byte
+	names  map[name]value
+	parked *parkedBatches // nil unless it is an MQTT store
 }
 
 // home changes when a copy may have lost something.
@@ -139,6 +140,7 @@ func (s *Service) runFollower(ctx context.Context, other *partner) error {
 func (f *follower) round(ctx context.Context) (*round, error) {
 	ask := roundRequest{Seen: f.pair.Seen, Known: f.pair.Known, Halted: f.halted, Urgent: !f.pair.Deadline.IsZero(), Budget: roundBytes}
 	ask.Mark, ask.Noted = f.pair.Mark, f.pair.Noted
+	ask.Parks = f.halted == 0 && f.s.broker.State().MayStore(meta.FeatureParked)
 	alarm := f.s.alarm()
 	if alarm != "" {
 		ask.Budget = 0
@@ -223,6 +225,9 @@ func (f *follower) hold(ctx context.Context, list []*meta.Queue, failures map[ui
 		}
 		for _, end := range r.Holding.Queue.Ends {
 			c.cut.Extend(end)
+		}
+		if q.Role() == meta.RoleMQTTStore {
+			c.parked = newParkedBatches(r.Parked)
 		}
 		if k, ok := f.kept[c.id]; ok {
 			r.Holding.Queue.Omit(k.Lost) // so the source never reports them as gone
@@ -310,7 +315,8 @@ func (f *follower) add(ctx context.Context, r *round) {
 				c.names = map[name]value{}
 			}
 			maps.Copy(c.names, s.Names)
-		} else if s := u.Content.Store; s != nil {
+		} else if s := u.Content.Store; s != nil && c.parked != nil {
+			c.parked.note(s)
 			s.Sessions = f.ownSessions(s.Sessions)
 		}
 		return &parcel{Content: u.Content}
@@ -355,6 +361,9 @@ func (f *follower) conclude(ctx context.Context, r *round) error {
 	complete = complete || !p.hasCut()
 	if complete {
 		f.write(ctx, r, func(_ uint64, c *replica) (p *parcel) {
+			if c.parked != nil {
+				return c.parked.advance()
+			}
 			if c.reach != nil {
 				c.cut, c.reach = c.reach, nil
 			}

@@ -122,6 +122,7 @@ type roundRequest struct {
 	Halted        uint64   // if not 0, the revision of the pairing under which the source must be at rest
 	Urgent        bool     // for a switchover; see queue.Feed.Finish
 	Rest          bool     // only what the holdings lack is wanted, for a rescue
+	Parks         bool     // the reader takes the QoS 2 messages that wait for their queues
 }
 
 type roundReply struct {
@@ -192,9 +193,10 @@ type parcel struct {
 type receipt struct {
 	Failure string
 	Holding holding
-	Ticket  uint64 // for the next parcel
-	Taken   uint64 // by opAdopt: so many of the first messages
-	Empty   bool   // the queue has no message; only earlier releases read it
+	Parked  []uint64 // by opHold: see mqttstore.Engine.Parked
+	Ticket  uint64   // for the next parcel
+	Taken   uint64   // by opAdopt: so many of the first messages
+	Empty   bool     // the queue has no message; only earlier releases read it
 
 	Unwanted bool // by opRescue: see errTenantGone
 }

@@ -94,6 +94,7 @@ func hold(ctx context.Context, e *cluster.Engine, _ *parcel, r *receipt) (err er
 		r.Holding.Stream, err = holdStream(e.Stream)
 	case e.MQTT != nil:
 		r.Holding.Digests = e.MQTT.BeginCopy()
+		r.Parked = e.MQTT.Parked()
 		err = commitStore(ctx, e)
 	default:
 		var h *queue.CopyInventory

@@ -63,7 +63,20 @@ type dated[T any] struct {
 // New returns the service of d.Broker. peers returns connections to the other nodes, by ID.
 func New(d *link.Dialer, peers func() map[string]grpc.ClientConnInterface, log *slog.Logger) *Service {
 	ample := func() int64 { return readers * readerMemory }
-	return &Service{Configuration: unconfigured{}, Memory: ample, broker: d.Broker, dialer: d, peers: peers, log: log}
+	s := &Service{Configuration: unconfigured{}, Memory: ample, broker: d.Broker, dialer: d, peers: peers, log: log}
+	s.broker.MQTT().KeepDeletionsWhile(s.awaitsMessages)
+	return s
+}
+
+// awaitsMessages reports whether a rescue or a hand-back to this cluster is due. It does not block.
+func (s *Service) awaitsMessages() bool {
+	if s.broker.State().Pairing().Role != meta.Primary {
+		return false
+	}
+	if heard := s.heard.Load(); heard != nil && heard.value.Report.Kept.Count > 0 {
+		return true
+	}
+	return s.pair().Pending
 }
 
 // Kind returns the job that does the work of the cluster's role, on one node.

@@ -15,7 +15,6 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/planted"
-	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -23,9 +22,6 @@ const (
 	sessionTime = 30 * time.Second
 	// readers bounds the queues that a node reads at a time.
 	readers = 4
-	// relayTime is how long a round waits for QoS 2 messages to reach their queues.
-	relayTime = time.Second / 2
-	relayLag  = "QoS 2 messages wait for a queue that is full or cannot be reached"
 	// lateTime is too short for a new queue to deliver messages and to lose its books in a failover.
 	lateTime = time.Second / 4
 )
@@ -72,7 +68,7 @@ func (s *Service) pass(ctx context.Context, r *request, out *part) error {
 		return errors.New("it has not begun the round")
 	}
 	if r.Op == opRelay {
-		n.awaitRelays(ctx)
+		n.readRelays(ctx, ask)
 		return nil
 	}
 	if ask.Halted != 0 {
@@ -206,20 +202,6 @@ func (n *session) share(queues int) int {
 		return 0
 	}
 	return int(n.left.Load()) / queues
-}
-
-// awaitRelays waits until the messages that the MQTT stores have confirmed so far are in their queues.
-func (n *session) awaitRelays(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, relayTime)
-	defer cancel()
-	for _, src := range n.filter(func(src *source) bool { return src.MQTT != nil }) {
-		for accepted := src.MQTT.Stats().Accepted; src.MQTT.Stats().Relayed < accepted; {
-			if !tasks.Sleep(ctx, 5*time.Millisecond) {
-				src.update.Lag = relayLag
-				break
-			}
-		}
-	}
 }
 
 // finish is the last pass.

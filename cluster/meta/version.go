@@ -82,6 +82,7 @@ const (
 	FeatureMoreShelves   Feature = 18 // stored; shelves of streams and of delayed messages, and stream.OpAppendCopy
 	FeatureRedo          Feature = 18 // stored; the redo records of package store
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
+	FeatureParked        Feature = 18 // stored; a standby has the QoS 2 messages that wait for their queues
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given

@@ -31,10 +31,15 @@ type Log interface {
 // Options configure an Engine. All fields but Limit, States and Clock must be set.
 type Options struct {
 	ID     uint64 // of the store's queue
+	VHost  string
 	Log    Log
 	Budget *Budget
 	States []block.State // what Log holds of the queue
 	Limit  int64         // bytes of retained messages, and of wills
+	// State returns this node's metadata. It must not block.
+	State func() *meta.State
+	// AwaitsOlder reports whether another cluster has messages for Adopt. It must not block.
+	AwaitsOlder func() bool
 	// Deleted reports whether a queue is known to be deleted. It must not block.
 	Deleted func(queue uint64) bool
 	// Target returns a queue, or nil if this node does not know it.
@@ -64,6 +69,8 @@ type Engine struct {
 	retained   sorted.Txn[*retained] // by keyOf
 	sessions   map[uint64]*session
 	relay      relay
+	parking    parking
+	adopted    map[uint64]bool // the digests of the batches that were handed back in this epoch
 	tombstones tombstones
 	wills      wills
 	feed       *Feed // nil unless a standby follows
@@ -83,6 +90,7 @@ func New(o Options) *Engine {
 	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID},
 		intake: intake{budget: o.Budget}, sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
 	e.opts.States, e.relay.lines = nil, map[uint64]*line{}
+	e.parking.batches, e.adopted = map[uint64]parked{}, map[uint64]bool{}
 	e.tombstones.index, e.tombstones.latest = map[grave]*list.Element{}, map[string]*tombstone{}
 	e.wills = wills{byClient: map[uint64][]*will{}, byRun: map[meta.Owner]map[*will]struct{}{}, succeeded: map[*will]struct{}{}}
 	e.ctx, e.stop = context.WithCancel(context.Background())
@@ -111,6 +119,8 @@ func (e *Engine) load(p place, value []byte) {
 		e.sessions[id] = &session{p, f.number(), f.number(), f.bytes()}
 	case tagBatch:
 		close(e.enqueue(p, f).committed)
+	case tagParked:
+		e.loadParked(p, f)
 	case tagTombstone:
 		e.tombstones.add(p, f, e.opts.Clock.Time())
 	case tagWill:
@@ -133,6 +143,7 @@ func (e *Engine) Serve(request any) any {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer e.closeIntake()
+	e.resume() // ahead of new messages
 	ops, _ := request.([]op)
 	results, budget := make([]result, len(ops)), answerLen
 	for i := range ops {

@@ -79,9 +79,11 @@ func lead(t *testing.T, l *recorder, targets map[uint64]*queue.Queue) *Engine {
 
 func (w *world) lead(t *testing.T, l *recorder, targets map[uint64]*queue.Queue) *Engine {
 	e := New(Options{Nodes: w, PublishWill: w.publish, ID: 7, Log: l, States: l.states(), Logger: slog.New(slog.DiscardHandler),
-		Budget:  &Budget{Limit: func() int64 { return 0 }},
-		Spawn:   func(task func()) bool { go task(); return true },
-		Deleted: func(id uint64) bool { return id == deletedQueue },
+		Budget:      &Budget{Limit: func() int64 { return 0 }},
+		Spawn:       func(task func()) bool { go task(); return true },
+		State:       func() *meta.State { return new(meta.State) },
+		AwaitsOlder: func() bool { return false },
+		Deleted:     func(id uint64) bool { return id == deletedQueue },
 		Target: func(id uint64) *routing.Queue {
 			if q := targets[id]; q != nil {
 				return &routing.Queue{Def: &meta.Queue{ID: id}, Handle: q}

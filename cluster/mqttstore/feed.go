@@ -3,6 +3,7 @@ package mqttstore
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -14,14 +15,17 @@ import (
 type Feed struct {
 	e        *Engine
 	topics   map[string]struct{} // that have changed
-	stale    []uint64
-	sessions bool // they have changed
+	stale    map[uint64]bool     // see Update
+	waiting  map[uint64]bool     // the digests of the batches that the copy has
+	parked   []parked            // that the reader of a hand-back lacks
+	sessions bool                // they have changed
 }
 
 // Update is a part of those changes. It may be uncommitted.
 type Update struct {
 	Retained []Retained // an empty record deletes
-	Stale    []uint64   // the digests of further messages to delete, ascending
+	Waiting  []Waiting
+	Stale    []uint64 // the digests of further messages and of batches to delete, ascending
 	Sessions map[uint64][]byte
 }
 
@@ -37,7 +41,8 @@ func (e *Engine) OpenFeed(digests []uint64) *Feed {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.feed = &Feed{e: e, topics: map[string]struct{}{}, sessions: true}
+	e.resume()
+	e.feed = &Feed{e: e, topics: map[string]struct{}{}, stale: unmatched, waiting: map[uint64]bool{}, sessions: true}
 	for r := range sorted.Under(e.retained.Tree, nil) {
 		if d := e.digest(r); unmatched[d] {
 			delete(unmatched, d)
@@ -45,7 +50,14 @@ func (e *Engine) OpenFeed(digests []uint64) *Feed {
 			e.feed.touch(r.topic)
 		}
 	}
-	e.feed.stale = slices.Sorted(maps.Keys(unmatched))
+	waiting, _ := e.backlogs()
+	for d := range waiting {
+		if unmatched[d] {
+			delete(unmatched, d)
+			e.feed.waiting[d] = true
+		}
+	}
+	e.feed.parked = slices.DeleteFunc(e.parking.inOrder(), func(b parked) bool { return unmatched[b.digest] })
 	return e.feed
 }
 
@@ -57,7 +69,8 @@ func (e *Engine) Common(digests []uint64) []uint64 {
 	for r := range sorted.Under(e.retained.Tree, nil) {
 		own[e.digest(r)] = true
 	}
-	return slices.DeleteFunc(slices.Clone(digests), func(d uint64) bool { return !own[d] })
+	waiting, _ := e.backlogs()
+	return slices.DeleteFunc(slices.Clone(digests), func(d uint64) bool { return !own[d] && waiting[d] == nil })
 }
 
 // maxDeleted bounds the deleted topics that a feed remembers. Beyond it, the copy is compared anew.
@@ -104,8 +117,19 @@ func (f *Feed) Read(u *Update, limit int, sessions bool) (n int, behind bool, _ 
 		u.Retained, n = append(u.Retained, m), n+len(topic)+len(m.Record)
 		delete(f.topics, topic)
 	}
+	for ; len(f.parked) > 0 && n < limit; f.parked = f.parked[1:] {
+		w, ok := e.readParked(f.parked[0])
+		if !ok {
+			return 0, true, errDeposed
+		}
+		u.Waiting = append(u.Waiting, w)
+		n += len(w.Data)
+	}
+	behind = behind || len(f.parked) > 0
 	if !behind { // so that a replaced message stays until its successor comes
-		u.Stale, f.stale, n = f.stale, nil, n+8*len(f.stale)
+		u.Stale = slices.Sorted(maps.Keys(f.stale))
+		n += 8 * len(f.stale)
+		f.stale = map[uint64]bool{}
 	}
 	if sessions && f.sessions {
 		u.Sessions, f.sessions = map[uint64][]byte{}, false
@@ -116,8 +140,8 @@ func (f *Feed) Read(u *Update, limit int, sessions bool) (n int, behind bool, _ 
 	return n, behind, nil
 }
 
-// BeginCopy returns the digests of a copy's messages. It deletes the states of sessions: an outdated
-// one would take new messages for repeated ones.
+// BeginCopy returns a digest for each message of a copy; those of a batch share one. It deletes the
+// states of sessions: an outdated one would take new messages for repeated ones.
 func (e *Engine) BeginCopy() (digests []uint64) {
 	e.change(func() {
 		for _, s := range e.sessions {
@@ -127,6 +151,9 @@ func (e *Engine) BeginCopy() (digests []uint64) {
 		for r := range sorted.Under(e.retained.Tree, nil) {
 			digests = append(digests, e.digest(r))
 		}
+		for d, b := range e.parking.batches {
+			digests = append(digests, slices.Repeat([]uint64{d}, int(b.count))...)
+		}
 	})
 	return digests
 }
@@ -134,9 +161,12 @@ func (e *Engine) BeginCopy() (digests []uint64) {
 // Apply submits u to the log of a copy.
 func (e *Engine) Apply(u *Update) {
 	e.change(func() {
-		if len(u.Stale) > 0 {
+		for _, w := range u.Waiting {
+			e.park(w)
+		}
+		if rest := slices.DeleteFunc(slices.Clone(u.Stale), e.dropParked); len(rest) > 0 {
 			for _, r := range slices.Collect(sorted.Under(e.retained.Tree, nil)) {
-				if _, stale := slices.BinarySearch(u.Stale, e.digest(r)); stale {
+				if _, stale := slices.BinarySearch(rest, e.digest(r)); stale {
 					e.forget(r.topic)
 				}
 			}
@@ -154,19 +184,24 @@ func (e *Engine) Apply(u *Update) {
 	})
 }
 
-// Adopt submits the messages of u whose topics have no later one.
+// Adopt submits the waiting messages of u, and the retained ones whose topics have not changed since.
 func (e *Engine) Adopt(u *Update) {
 	e.change(func() {
+		e.adoptWaiting(u.Waiting)
 		for _, m := range u.Retained {
-			var have []byte
-			if r, ok := e.retained.Get(keyOf(m.Topic)); ok {
-				have = e.record(r)
-			}
-			if len(m.Record) > 0 && (len(have) == 0 || block.ArrivedOf(have) < block.ArrivedOf(m.Record)) {
+			if len(m.Record) > 0 && !e.changedSince(m.Topic, block.ArrivedOf(m.Record)) {
 				e.retain(m.Topic, m.Record, change{})
 			}
 		}
 	})
+}
+
+// changedSince reports whether a topic was set or cleared after a message had arrived.
+func (e *Engine) changedSince(topic string, arrived int64) bool {
+	if r, ok := e.retained.Get(keyOf(topic)); ok {
+		return r.arrived >= arrived
+	}
+	return time.Unix(0, e.lastChange(topic).at).UnixMilli() > arrived
 }
 
 // change calls fn with mu held, unless the engine has stopped.

@@ -40,6 +40,8 @@ type batch struct {
 	count     int
 	targets   int // that have not answered
 	committed chan struct{}
+	value     []byte // as stored, without the tag
+	hash      uint64 // of value; see sum
 }
 
 // Claim implements block.OpOwner.
@@ -111,7 +113,8 @@ func (e *Engine) accept(messages []Message, with ...*block.Op) *block.Op {
 
 // enqueue adds a stored batch to the lines of its targets.
 func (e *Engine) enqueue(p place, f fields) *batch {
-	b := &batch{place: p, first: f.number(), committed: make(chan struct{})}
+	b := &batch{place: p, value: f, committed: make(chan struct{})}
+	b.first = f.number()
 	for ; len(f) > 0; b.count++ {
 		record := f.bytes()
 		for range f.number() {

@@ -7,7 +7,7 @@ import (
 
 // A retained message keeps out older ones, which a node that was cut off may pass on late. When the
 // message is deleted, tombstones take over: one for its publisher and one for the deleting client
-// or operator.
+// or operator. They also keep out the older messages of a rescue or a hand-back.
 
 const (
 	// quietSweeps is how many sweeps in a row must find all nodes reachable before a tombstone goes.
@@ -94,10 +94,10 @@ func (e *Engine) dropTombstone(s *tombstone) {
 
 // ageTombstones is called once in each sweepPause.
 func (e *Engine) ageTombstones() {
-	reachable := e.tombstones.all.Len() > 0 && e.opts.Nodes.AllReachable()
+	calm := e.tombstones.all.Len() > 0 && e.opts.Nodes.AllReachable() && !e.opts.AwaitsOlder()
 	for at := e.tombstones.all.Front(); at != nil; {
 		s := at.Value.(*tombstone)
-		if at, s.quiet = at.Next(), s.quiet+1; !reachable {
+		if at, s.quiet = at.Next(), s.quiet+1; !calm {
 			s.quiet = 0
 		} else if s.quiet == quietSweeps {
 			e.dropTombstone(s)

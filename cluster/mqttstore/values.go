@@ -22,6 +22,7 @@ const (
 	tagCounter              // the last number given to a message
 	tagTombstone            // topic, client, connection, time
 	tagWill                 // client, connection, node, run, delay, due, succeeded, data
+	tagParked               // digest, first number, count, revision, and the rest is Waiting.Data; meta.FeatureParked
 )
 
 // place locates a stored value. The zero place is none.

@@ -51,10 +51,7 @@ func (h *History) CheckRetained(t *Topic) {
 		}
 		ok := slices.ContainsFunc(possible, func(c *Change) bool { return c.Value == r.Value })
 		late := r.Value == "" && h.During(r.Span, Losses|Slow) // the reader may not have waited long enough
-		// A deletion leaves no trace, so a rescue cannot tell that its message is older.
-		rescued := h.Promotion != nil && r.To > h.Promotion.To && slices.ContainsFunc(possible, func(c *Change) bool { return c.Value == "" }) &&
-			slices.ContainsFunc(t.Changes, func(c *Change) bool { return c.Value == r.Value && h.Promotion.MayLack(c.Node, c.To) })
-		h.Judge("retained", ok, late || rescued, "%s has %q on %s in %v, after\n  %s", t.Name, r.Value, r.Node, r.Span, strings.Join(texts(possible), "\n  "))
+		h.Judge("retained", ok, late, "%s has %q on %s in %v, after\n  %s", t.Name, r.Value, r.Node, r.Span, strings.Join(texts(possible), "\n  "))
 	}
 }
 

@@ -9,11 +9,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/node"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -117,23 +115,6 @@ func TestSwitchoverWaitsForRestore(t *testing.T) {
 			t.Errorf("got %v, want the restore as the cause", err)
 		}
 		a.expect("q", "old")
-	})
-}
-
-func TestSwitchoverTakesQoS2ForFullQueue(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		a, b := startPair(t)
-		a.declare("full", "quorum", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
-		a.must(a.channel().QueueBind("full", "t", "amq.topic", false, nil))
-		a.put("full", "first")
-		a.device("sender", func(c *testmqtt.Client) {
-			m := wiremqtt.Publish{ID: 1, Message: wiremqtt.Message{Topic: []byte("t"), Payload: []byte("waits"), QoS: 2}}
-			a.must(c.Send(m.Append(nil, c.Version)))
-			a.ok(c.Await(wiremqtt.TypePubrec))
-		})
-		b.await("the waiting message", func(st *adminv1.Standby) bool { return strings.Contains(st.String(), "QoS 2") })
-		b.takeOver(a)
-		b.expect("full", "first", "waits")
 	})
 }
 

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -58,6 +60,26 @@ func TestStuckPrimaryNamesItsDisk(t *testing.T) {
 		a.await("the cause and the remedy", func(st *adminv1.Standby) bool {
 			return strings.Contains(st.GetError(), "low on disk") && strings.Contains(st.GetRemedy(), "free disk space")
 		})
+	})
+}
+
+// A standby that cannot store that it gives up its instant must keep the messages of that instant.
+func TestStuckStandbyKeepsItsInstantTrue(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		b.Nodes[0].FillDisk(0)
+		b.Nodes[0].HangDisk()
+		time.Sleep(5 * time.Second)
+		a.expect("q", "old")
+		a.put("q", "new")
+		time.Sleep(2 * time.Minute)
+		b.equal("it has an instant", b.status().GetCompleteUntil() != nil, true)
+		between(a, b, (*testnet.Proxy).Cut)
+		b.Nodes[0].MendDisk()
+		b.stopAndStart()
+		b.promote()
+		b.expect("q", "old")
 	})
 }
 

@@ -1,0 +1,123 @@
+package mqttstore
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// The store of a standby parks the batches that wait at its primary, because the copies of their queues
+// must take only what their sources have. It relays them once its cluster serves. A switchover leaves
+// none, as halted queues take them whatever their limits.
+
+// parkPause is how often a store with parked batches looks at the role of its cluster.
+const parkPause = time.Second / 4
+
+// parked describes a stored Waiting. Only the log keeps its data.
+type parked struct {
+	place
+	digest, first, count uint64
+	// revision is that of the pairing when it arrived. A node with an earlier one may not know yet that
+	// its cluster has become a standby.
+	revision uint64
+}
+
+// parking is guarded by Engine.mu.
+type parking struct {
+	batches map[uint64]parked // by digest
+	watched bool              // a timer will call resume
+}
+
+func (p *parking) inOrder() []parked {
+	return slices.SortedFunc(maps.Values(p.batches), func(a, b parked) int { return cmp.Compare(a.first, b.first) })
+}
+
+// Parked returns the digests of the batches that a copy holds for its source.
+func (e *Engine) Parked() []uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Collect(maps.Keys(e.parking.batches))
+}
+
+func (e *Engine) park(w Waiting) {
+	if _, has := e.parking.batches[w.Digest]; has {
+		return
+	}
+	value := appendNumbers([]byte{tagParked}, w.Digest, w.First, w.Count, e.opts.State().Pairing().Revision)
+	value = append(value, w.Data...)
+	var p place
+	e.opts.Log.Submit(e.values.put(&p, value))
+	e.loadParked(p, value[1:])
+}
+
+func (f *fields) parked(p place) parked {
+	return parked{p, f.number(), f.number(), f.number(), f.number()}
+}
+
+func (e *Engine) loadParked(p place, f fields) {
+	b := f.parked(p)
+	e.parking.batches[b.digest] = b
+	e.watchRole()
+}
+
+// readParked fails if b is not committed, or a later leader has removed it.
+func (e *Engine) readParked(b parked) (_ Waiting, ok bool) {
+	value := e.values.read(b.place)
+	if value == nil {
+		return Waiting{}, false
+	}
+	f := fields(value[1:])
+	f.parked(b.place)
+	return Waiting{Digest: b.digest, First: b.first, Count: b.count, Data: f}, true
+}
+
+// dropParked reports whether a batch had that digest.
+func (e *Engine) dropParked(digest uint64) bool {
+	b, had := e.parking.batches[digest]
+	if had {
+		e.values.remove(b.parts())
+		delete(e.parking.batches, digest)
+	}
+	return had
+}
+
+func (e *Engine) watchRole() {
+	if e.parking.watched || len(e.parking.batches) == 0 {
+		return
+	}
+	e.parking.watched = true
+	time.AfterFunc(parkPause, func() {
+		e.change(func() {
+			e.parking.watched = false
+			e.resume()
+			e.watchRole()
+		})
+	})
+}
+
+// resume relays the parked batches if the cluster serves.
+func (e *Engine) resume() {
+	if len(e.parking.batches) == 0 || e.ctx.Err() != nil {
+		return
+	}
+	state := e.opts.State()
+	if !state.Serves() {
+		return
+	}
+	for _, b := range e.parking.inOrder() {
+		w, ok := e.readParked(b)
+		if !ok || state.Pairing().Revision < b.revision {
+			return
+		}
+		messages := e.decode(w.Data)
+		if len(messages) == 0 { // their queues are deleted
+			e.dropParked(b.digest)
+			continue
+		}
+		op := e.accept(messages)
+		op.Remove = b.parts() // in one entry, so that the next leader finds exactly one of them
+		e.opts.Log.Submit(op)
+		delete(e.parking.batches, b.digest)
+	}
+}
