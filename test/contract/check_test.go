@@ -63,6 +63,13 @@ func (s *sample) vanish(e Exit) {
 	s.Deliveries, s.Copies, s.Exits = s.Deliveries[:1], map[string]int{"b": 1}, map[string]Exit{"b": e}
 }
 
+// vanishAtStall sends the second message to a consumer without acknowledgements when the first arrives.
+func (s *sample) vanishAtStall(first Exit) {
+	s.vanish(Exit{Consumed: []time.Duration{at(10).From}})
+	s.Exits["a"], s.consumer.AutoAck = first, true
+	s.strike(Stall, "own", 10)
+}
+
 func seconds(n time.Duration) []time.Duration { return []time.Duration{at(n).To} }
 
 func (s *sample) killAt(second time.Duration) {
@@ -135,6 +142,24 @@ func TestRules(t *testing.T) {
 			s.vanish(Exit{Consumed: seconds(11)})
 			s.consumer.AutoAck = true
 			s.killAt(20)
+		}},
+		{"in flight at a stall", "", Traits{Type: Quorum}, func(s *sample) { s.vanishAtStall(Exit{}) }},
+		{"in flight beside one that arrives", "lost", Traits{Type: Quorum}, func(s *sample) {
+			s.vanishAtStall(Exit{Consumed: []time.Duration{at(10).From}})
+		}},
+		{"expired in a link", "", Traits{Type: Quorum, Linked: true}, func(s *sample) {
+			s.vanish(Exit{})
+			s.Publishes[1].TTL = time.Minute
+		}},
+		{"gone behind a link", "lost", Traits{Type: Quorum, Linked: true}, func(s *sample) {
+			s.vanish(Exit{Entered: seconds(9)})
+			s.Publishes[1].TTL = time.Minute
+		}},
+		{"gone before a deletion that was seen", "lost", Traits{Type: Quorum}, func(s *sample) {
+			s.vanish(Exit{})
+			s.Exits["a"] = Exit{Dropped: seconds(20)}
+			s.strike(Drain, "other", 19)
+			s.strike(Absent, "own", 20)
 		}},
 		{"not purged", "removed", Traits{Type: Quorum}, func(s *sample) { s.strike(Purge, "own", 10) }},
 		{"nacked for another node", "interrupted", Traits{Type: Quorum}, func(s *sample) { s.Publishes[0].Outcome = Refused; s.strike(Crash, "other", 9) }},

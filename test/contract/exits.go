@@ -8,6 +8,7 @@ import (
 // An Exit says when the engines of a queue have knowingly let go of a message. It is never an excuse by
 // itself. It narrows one: a purge then covers what it has removed, and not all that was published before.
 type Exit struct {
+	Entered  []time.Duration // a publish has brought it, which may not have been stored
 	Consumed []time.Duration // it was acknowledged, or sent to a client that does not acknowledge
 	Dropped  []time.Duration
 }
@@ -51,12 +52,62 @@ func (c *checker) mayHaveMissed(conn *Connection, id string) bool {
 		if !c.slow(conn, sent) && !c.doubts(staleDelivery, "").touch(way) {
 			return conn.Err != nil && conn.To <= way.To
 		}
+		if c.flowed(conn, id, sent) {
+			return false
+		}
 		// A delay, a drain or a switchover costs a delivery only with its connection.
 		way.To += lateTime
 		return (conn.Err != nil && conn.To <= way.To) || slices.ContainsFunc(c.Incidents, func(i *Incident) bool {
-			return i.Effect&Losses&^Drain != 0 && way.Overlaps(Span{i.From, i.To + relayTime})
+			return i.Effect&Losses&^Drain != 0 && way.Overlaps(Span{i.From, i.To + relayTime}) && !c.Promotion.spares(conn, i)
 		})
 	})
+}
+
+// flowed reports whether the way to a consumer was open when a message left for it: another one that
+// left no earlier has arrived in time, and nothing has broken around then.
+func (c *checker) flowed(conn *Connection, id string, sent time.Duration) bool {
+	next := slices.IndexFunc(c.Deliveries, func(d *Delivery) bool {
+		if d.By != conn || d.ID == id || d.From < sent || d.From > sent+travelTime {
+			return false
+		}
+		left := c.Exits[d.ID].Consumed
+		return len(left) > 0 && sent <= left[0] && left[0] <= d.From
+	})
+	if next < 0 {
+		return false
+	}
+	way := Span{sent - travelTime, c.Deliveries[next].From + travelTime}
+	if (conn.Err != nil && conn.To <= way.To) || tookOver(c.Takeovers, way) {
+		return false
+	}
+	return !slices.ContainsFunc(c.Incidents, func(i *Incident) bool {
+		breaks := Span{i.From, i.To + relayTime}
+		if i.Effect&Losses == Stall { // a node first waits for its disk
+			breaks.From += 2 * travelTime
+		}
+		return i.Effect&Losses&^Drain != 0 && way.Overlaps(breaks) && !c.Promotion.spares(conn, i)
+	})
+}
+
+// entered reports whether a message was seen to reach the queue at a time when that could store it.
+func (c *checker) entered(id string) bool {
+	return slices.ContainsFunc(c.Exits[id].Entered, func(at time.Duration) bool {
+		return !c.During(Span{at, at + lateTime}, Losses|Alarm|Slow|Move|Convert)
+	})
+}
+
+// seenToEnd reports whether the only engine of the queue has told what the deletion i took, which came
+// after p had entered.
+func (c *checker) seenToEnd(i *Incident, p *Publish) bool {
+	if !c.direct(p) || len(c.sent[p.ID]) > 1 || p.To >= i.From || c.During(Span{p.From, i.To}, splits|Stall|Crash) {
+		return false
+	}
+	for id, e := range c.Exits {
+		if id != p.ID && slices.ContainsFunc(e.Dropped, func(at time.Duration) bool { return i.Overlaps(Span{at, at}) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayHaveGoneUnseen reports whether a message can have missed its queue, or have gone with it while it
@@ -68,7 +119,7 @@ func (c *checker) mayHaveGoneUnseen(p *Publish) bool {
 		case c.Copies[p.ID] == 0:
 			return true
 		case i.To < p.From:
-		case c.troubled(i.Span):
+		case c.troubled(i.Span) && !c.seenToEnd(i, p):
 			held := c.got[p.ID] != nil && !c.consumed(p.ID)
 			return held || !c.framed(p)
 		case c.direct(p) && p.To < i.From && c.Promotion == nil: // later deletions are those of other queues

@@ -41,8 +41,7 @@ func (c *checker) mayVanish(p *Publish) bool {
 	}
 	switch {
 	case c.Type == MQTTClean && !c.subscribedThroughout(p) && !c.framed(p):
-	case p.Delay > 0 && c.Overflow == RejectPublish && !c.Linked: // refused when it was due
-	case p.TTL > 0 && c.Linked: // the queue of a link has no dead letters
+	case c.mayEndOnItsWay(p) && !c.entered(p.ID):
 	case c.Exits == nil && c.DeadLetters == "" && c.droppable(p.ID, Never):
 	case p.Transient && c.doubts(lostMemory, way).touch(since):
 	case c.doubts(lostDisk, way).touch(since):
@@ -52,6 +51,14 @@ func (c *checker) mayVanish(p *Publish) bool {
 		return false
 	}
 	return true
+}
+
+// mayEndOnItsWay reports whether a confirmed message need not reach the queue.
+func (c *checker) mayEndOnItsWay(p *Publish) bool {
+	if c.Linked {
+		return p.TTL > 0 // the queue of a link has no dead letters
+	}
+	return p.Delay > 0 && c.Overflow == RejectPublish // refused when it was due
 }
 
 // mayNotReturn reports whether a message may be gone after the queue has taken it back. A crash can

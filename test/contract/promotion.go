@@ -24,6 +24,15 @@ func (p *Promotion) MayLack(node string, at time.Duration) bool {
 	return p != nil && at >= p.Complete && !p.Succeeds(node, at)
 }
 
+// spares reports whether conn is a client of the successor, and i the promotion itself or a fault of the
+// former primary.
+func (p *Promotion) spares(conn *Connection, i *Incident) bool {
+	if p == nil || conn.From < p.From || i.From > p.To || !slices.Contains(p.Nodes, conn.Node) {
+		return false
+	}
+	return i.Effect&Switch != 0 || (i.Effect&Drain == 0 && !slices.ContainsFunc(p.Nodes, i.strikes))
+}
+
 // Inherits reports whether the successor's consumers have got all that the promotion promises.
 func (h *History) Inherits(q *Queue) bool { return !h.breaks(q, (*checker).checkPromoted) }
 
@@ -60,7 +69,7 @@ func (c *checker) checkPromoted() {
 		case c.MaxAge > 0 && p.From+c.MaxAge <= c.Promotion.Complete:
 		default:
 			// It may be the former primary that has given it up.
-			excused := c.trims() || c.givenUp(id) || c.mayVanish(p)
+			excused := c.trims() || c.givenUp(id) || c.mayEndOnItsWay(p) || c.mayVanish(p)
 			c.judge("promoted", slices.ContainsFunc(seen, c.bySuccessor), excused, what, id)
 		}
 	}

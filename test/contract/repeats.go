@@ -140,7 +140,7 @@ func (c *checker) mayGetCopy(conn *Connection, relayed bool, o *Delivery) bool {
 // mayReturn reports whether the queue may have a delivered message again by that time. A committed
 // settlement is final, whatever happens to nodes and links.
 func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
-	if c.mayBeHandedBack(o.ID, by) {
+	if c.HandBacks(Span{c.first(o.ID).From, by}) > 0 {
 		return true
 	}
 	if o.Committed > 0 && o.Committed < by {
@@ -149,15 +149,16 @@ func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
 	return c.takenBack(o, by)
 }
 
-// mayBeHandedBack reports whether a switchover may have returned the standby's copy of a message by
-// that time. A rejoin gives the messages of a classic queue new offsets, so the standby keeps the old ones.
-func (c *checker) mayBeHandedBack(id string, by time.Duration) bool {
-	return slices.ContainsFunc(c.Incidents, func(i *Incident) bool {
-		if i.Effect&Refill == 0 || i.From > by || !c.During(Span{i.From, by}, Switch) {
-			return false
+// HandBacks returns how often a switchover may have returned the standby's copy of a message that was
+// sent at the start of s. A rejoin gives the messages of a classic queue new offsets and times, so the
+// standby has no proof that the primary still has them.
+func (h *History) HandBacks(s Span) (n int) {
+	for _, i := range h.Incidents {
+		if i.Effect&Refill != 0 && i.Overlaps(s) && h.During(Span{i.From, s.To}, Switch) {
+			n++
 		}
-		return c.first(id).From <= i.To && c.doubts(lostNumbers, "").touch(i.Span)
-	})
+	}
+	return n
 }
 
 // markSlack is how many messages a new leader may mark although no consumer held them.

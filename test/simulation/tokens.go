@@ -33,6 +33,7 @@ type ring struct {
 	hops             map[tokenCopy]int64         // the highest that was confirmed
 	seen             map[tokenCopy]time.Duration // when it was last passed on
 	over             bool
+	types            map[string]part // of the queues; constant after define
 }
 
 // A tokenCopy is a token on one side of a forced promotion.
@@ -74,8 +75,10 @@ func (w *world) circlingTokens(p part) workload {
 
 func (r *ring) define(d definitions) {
 	vhost, rng := string(tokenRing), r.random(tokenRing, "types")
+	r.types = map[string]part{}
 	for _, name := range []string{mainQueue, secondQueue, vaultQueue} {
-		d.queue(vhost, name, topicExchange, object{"x-queue-type": pick(rng, queues...)})
+		r.types[name] = pick(rng, queues...)
+		d.queue(vhost, name, topicExchange, object{"x-queue-type": r.types[name]})
 	}
 	d.add("policies", vhost, "endless", object{"pattern": "", "apply-to": "queues", "definition": object{"delivery-limit": -1}})
 	d.add("exchanges", vhost, entryExchange, object{"type": "x-delayed-message", "durable": true,
@@ -155,6 +158,10 @@ func (r *ring) audit(before time.Duration) {
 	}
 	for _, p := range deposits {
 		rescued := forked && before == contract.Never // a rescue may repeat messages
-		r.Judge("vault", held[p.ID] == 1 || held[p.ID] > 1 && rescued, false, "at %v it has %d copies of %v", from, held[p.ID], p)
+		most := 1
+		if r.types[vaultQueue] == classic {
+			r.Locked(func() { most <<= r.HandBacks(contract.Span{From: p.From, To: from}) })
+		}
+		r.Judge("vault", held[p.ID] > 0 && (held[p.ID] <= most || rescued), false, "at %v it has %d copies of %v", from, held[p.ID], p)
 	}
 }

@@ -52,6 +52,9 @@ func (w *witness) Enqueued(vhost, queue string, offset uint64, body []byte, copi
 		}
 		if !copied {
 			t.copies[id]++
+			e := t.exits[id]
+			e.Entered = append(e.Entered, time.Since(w.start))
+			t.exits[id] = e
 			t.entries = append(t.entries, time.Now())
 		}
 	})
