@@ -96,7 +96,9 @@ type Finding struct {
 	// Virtual host, empty if it is about none.
 	Vhost string `protobuf:"bytes,7,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Name of the queue, exchange, connection or whatever it is about.
-	Object        string `protobuf:"bytes,8,opt,name=object,proto3" json:"object,omitempty"`
+	Object string `protobuf:"bytes,8,opt,name=object,proto3" json:"object,omitempty"`
+	// Up to three recent changes that may explain it, latest first. Each begins with its time.
+	Changes       []string `protobuf:"bytes,10,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,6 +187,13 @@ func (x *Finding) GetObject() string {
 		return x.Object
 	}
 	return ""
+}
+
+func (x *Finding) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
 }
 
 // DiagnoseRequest says what to check.
@@ -713,7 +722,7 @@ var File_proto_admin_v1_diagnostic_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_diagnostic_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/diagnostic.proto\x12\x10brokerd.admin.v1\x1a\x1dproto/admin/v1/timeline.proto\"\xe7\x01\n" +
+	"\x1fproto/admin/v1/diagnostic.proto\x12\x10brokerd.admin.v1\x1a\x1dproto/admin/v1/timeline.proto\"\x81\x02\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\tR\x05check\x126\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x1a.brokerd.admin.v1.SeverityR\bseverity\x12\x18\n" +
@@ -722,7 +731,9 @@ const file_proto_admin_v1_diagnostic_proto_rawDesc = "" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
 	"\x05vhost\x18\a \x01(\tR\x05vhost\x12\x16\n" +
-	"\x06object\x18\b \x01(\tR\x06object\"\x87\x01\n" +
+	"\x06object\x18\b \x01(\tR\x06object\x12\x18\n" +
+	"\achanges\x18\n" +
+	" \x03(\tR\achanges\"\x87\x01\n" +
 	"\x0fDiagnoseRequest\x12\x16\n" +
 	"\x06checks\x18\x01 \x03(\tR\x06checks\x12\x1d\n" +
 	"\n" +

@@ -51,9 +51,11 @@ type Exchange struct {
 	// declaring.
 	Node string `protobuf:"bytes,12,opt,name=node,proto3" json:"node,omitempty"`
 	// The state that it keeps, and where the copies are. Not for declaring.
-	Stores        []*ExchangeStore `protobuf:"bytes,13,rep,name=stores,proto3" json:"stores,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stores []*ExchangeStore `protobuf:"bytes,13,rep,name=stores,proto3" json:"stores,omitempty"`
+	// Messages that it delays. Not set for other types, or if the node that keeps them does not answer. Not for declaring.
+	MessagesDelayed *uint64 `protobuf:"varint,14,opt,name=messages_delayed,json=messagesDelayed,proto3,oneof" json:"messages_delayed,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Exchange) Reset() {
@@ -177,6 +179,13 @@ func (x *Exchange) GetStores() []*ExchangeStore {
 	return nil
 }
 
+func (x *Exchange) GetMessagesDelayed() uint64 {
+	if x != nil && x.MessagesDelayed != nil {
+		return *x.MessagesDelayed
+	}
+	return 0
+}
+
 // ExchangeStore is an internal queue that holds state of an exchange.
 type ExchangeStore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -285,7 +294,7 @@ type ListExchangesRequest struct {
 	Type string `protobuf:"bytes,6,opt,name=type,proto3" json:"type,omitempty"`
 	// Count messages, of this node only.
 	LocalOnly bool `protobuf:"varint,7,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
-	// Leave out exchanges that no message has reached.
+	// Leave out exchanges that no message has reached, except those that delay messages.
 	WithMessages  bool `protobuf:"varint,8,opt,name=with_messages,json=withMessages,proto3" json:"with_messages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -894,7 +903,7 @@ var File_proto_admin_v1_exchange_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\xb3\x04\n" +
+	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\xf8\x04\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -910,10 +919,12 @@ const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	" \x01(\v2\x1f.brokerd.admin.v1.MessageCountsR\bmessages\x124\n" +
 	"\x05rates\x18\v \x01(\v2\x1e.brokerd.admin.v1.MessageRatesR\x05rates\x12\x12\n" +
 	"\x04node\x18\f \x01(\tR\x04node\x127\n" +
-	"\x06stores\x18\r \x03(\v2\x1f.brokerd.admin.v1.ExchangeStoreR\x06stores\x1aU\n" +
+	"\x06stores\x18\r \x03(\v2\x1f.brokerd.admin.v1.ExchangeStoreR\x06stores\x12.\n" +
+	"\x10messages_delayed\x18\x0e \x01(\x04H\x00R\x0fmessagesDelayed\x88\x01\x01\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\x99\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01B\x13\n" +
+	"\x11_messages_delayed\"\x99\x01\n" +
 	"\rExchangeStore\x12\x14\n" +
 	"\x05holds\x18\x01 \x01(\tR\x05holds\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -1043,6 +1054,7 @@ func file_proto_admin_v1_exchange_proto_init() {
 	}
 	file_proto_admin_v1_value_proto_init()
 	file_proto_admin_v1_policy_proto_init()
+	file_proto_admin_v1_exchange_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

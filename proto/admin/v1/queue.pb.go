@@ -677,6 +677,8 @@ type QueueWaits struct {
 	RateLimited bool `protobuf:"varint,7,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
 	// The property timestamp of the oldest message, in Unix seconds; 0 if it has none, or while it is not known.
 	HeadTimestamp uint64 `protobuf:"varint,8,opt,name=head_timestamp,json=headTimestamp,proto3" json:"head_timestamp,omitempty"`
+	// Whether consumers keep rejecting a message that dead-lettering brings back to the queue.
+	RetryLoop     bool `protobuf:"varint,9,opt,name=retry_loop,json=retryLoop,proto3" json:"retry_loop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -765,6 +767,13 @@ func (x *QueueWaits) GetHeadTimestamp() uint64 {
 		return x.HeadTimestamp
 	}
 	return 0
+}
+
+func (x *QueueWaits) GetRetryLoop() bool {
+	if x != nil {
+		return x.RetryLoop
+	}
+	return false
 }
 
 // QueueTrend describes the last 30 seconds of a queue. Rates are messages per second.
@@ -2806,7 +2815,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1aE\n" +
 	"\x17MessagesByPriorityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x94\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb3\x02\n" +
 	"\n" +
 	"QueueWaits\x12 \n" +
 	"\toldest_ms\x18\x01 \x01(\x04H\x00R\boldestMs\x88\x01\x01\x12\x1f\n" +
@@ -2817,7 +2826,9 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\brefusing\x18\x05 \x01(\bR\brefusing\x12\x16\n" +
 	"\x06delays\x18\x06 \x01(\bR\x06delays\x12!\n" +
 	"\frate_limited\x18\a \x01(\bR\vrateLimited\x12%\n" +
-	"\x0ehead_timestamp\x18\b \x01(\x04R\rheadTimestampB\f\n" +
+	"\x0ehead_timestamp\x18\b \x01(\x04R\rheadTimestamp\x12\x1d\n" +
+	"\n" +
+	"retry_loop\x18\t \x01(\bR\tretryLoopB\f\n" +
 	"\n" +
 	"_oldest_ms\"\xd7\x02\n" +
 	"\n" +

@@ -620,7 +620,11 @@ type AuditEntry struct {
 	// The request without its secrets, or a remark.
 	Detail string `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Empty if the action succeeded.
-	Error         string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
+	// Messages that the action has removed, even if undo keeps them. Not set for an action that removes none by its nature.
+	Messages *uint64 `protobuf:"varint,12,opt,name=messages,proto3,oneof" json:"messages,omitempty"`
+	// Whether there may have been more, because a queue could not be asked.
+	Uncounted     bool `protobuf:"varint,13,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -730,6 +734,20 @@ func (x *AuditEntry) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *AuditEntry) GetMessages() uint64 {
+	if x != nil && x.Messages != nil {
+		return *x.Messages
+	}
+	return 0
+}
+
+func (x *AuditEntry) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
+	}
+	return false
 }
 
 // GetRecordersRequest asks all nodes.
@@ -988,7 +1006,7 @@ const file_proto_admin_v1_record_proto_rawDesc = "" +
 	"\aentries\x18\x01 \x03(\v2\x1c.brokerd.admin.v1.AuditEntryR\aentries\x12/\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x1b.brokerd.admin.v1.RecordGapR\x04gaps\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12\x18\n" +
-	"\aenabled\x18\x04 \x01(\bR\aenabled\"\xa2\x02\n" +
+	"\aenabled\x18\x04 \x01(\bR\aenabled\"\xee\x02\n" +
 	"\n" +
 	"AuditEntry\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1002,7 +1020,10 @@ const file_proto_admin_v1_record_proto_rawDesc = "" +
 	"\x04node\x18\t \x01(\tR\x04node\x12\x16\n" +
 	"\x06detail\x18\n" +
 	" \x01(\tR\x06detail\x12\x14\n" +
-	"\x05error\x18\v \x01(\tR\x05error\"J\n" +
+	"\x05error\x18\v \x01(\tR\x05error\x12\x1f\n" +
+	"\bmessages\x18\f \x01(\x04H\x00R\bmessages\x88\x01\x01\x12\x1c\n" +
+	"\tuncounted\x18\r \x01(\bR\tuncountedB\v\n" +
+	"\t_messages\"J\n" +
 	"\x13GetRecordersRequest\x12\x1d\n" +
 	"\n" +
 	"local_only\x18\x01 \x01(\bR\tlocalOnly\x12\x14\n" +
@@ -1080,6 +1101,7 @@ func file_proto_admin_v1_record_proto_init() {
 	if File_proto_admin_v1_record_proto != nil {
 		return
 	}
+	file_proto_admin_v1_record_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -585,6 +585,8 @@ type GetCurrentUserResponse struct {
 	Local bool `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`
 	// Whether the cluster has adopted the change command-lines. Not set before 0.6.0.
 	CommandLinesAdopted *bool `protobuf:"varint,3,opt,name=command_lines_adopted,json=commandLinesAdopted,proto3,oneof" json:"command_lines_adopted,omitempty"`
+	// Whether the cluster has adopted the change empty-targets.
+	EmptyTargetsAdopted bool `protobuf:"varint,4,opt,name=empty_targets_adopted,json=emptyTargetsAdopted,proto3" json:"empty_targets_adopted,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -636,6 +638,13 @@ func (x *GetCurrentUserResponse) GetLocal() bool {
 func (x *GetCurrentUserResponse) GetCommandLinesAdopted() bool {
 	if x != nil && x.CommandLinesAdopted != nil {
 		return *x.CommandLinesAdopted
+	}
+	return false
+}
+
+func (x *GetCurrentUserResponse) GetEmptyTargetsAdopted() bool {
+	if x != nil {
+		return x.EmptyTargetsAdopted
 	}
 	return false
 }
@@ -1170,11 +1179,12 @@ const file_proto_admin_v1_user_proto_rawDesc = "" +
 	"\x05count\x18\x04 \x01(\x04R\x05count\x120\n" +
 	"\x05first\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\"\x17\n" +
-	"\x15GetCurrentUserRequest\"\xad\x01\n" +
+	"\x15GetCurrentUserRequest\"\xe1\x01\n" +
 	"\x16GetCurrentUserResponse\x12*\n" +
 	"\x04user\x18\x01 \x01(\v2\x16.brokerd.admin.v1.UserR\x04user\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x127\n" +
-	"\x15command_lines_adopted\x18\x03 \x01(\bH\x00R\x13commandLinesAdopted\x88\x01\x01B\x18\n" +
+	"\x15command_lines_adopted\x18\x03 \x01(\bH\x00R\x13commandLinesAdopted\x88\x01\x01\x122\n" +
+	"\x15empty_targets_adopted\x18\x04 \x01(\bR\x13emptyTargetsAdoptedB\x18\n" +
 	"\x16_command_lines_adopted\"\x99\x01\n" +
 	"\x0ePutUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
