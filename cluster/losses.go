@@ -33,24 +33,27 @@ func (rs *Records) keepBooks(e *engine, o *queue.Options) {
 	} else if !role.IsStore() && !e.def.Exclusive {
 		o.Features.StoresBooks = func() bool { return rs.opts.Explicit.Has(upgrade.Books, rs.cluster.State()) }
 	}
-	var known []lossSource // the runner owns it
-	o.Events.OnLoss = func(how queue.Exit, n uint64, key []byte) {
-		if how == queue.ExitDeleted {
+	o.Events.OnLoss = func(l queue.Loss) {
+		if l.How == queue.ExitDeleted {
 			if q := rs.applying.Load().AnyQueue(e.def.VHost, e.def.Name); q != nil && q.ID == e.def.ID {
 				return // only a copy is dropped, after a move
 			}
 		}
+		rs.losses.AddSince(l.Since, l.Cause.(*lossSource).Source, l.Messages, l.Key, losses.Client{})
+	}
+	var known []*lossSource // the runner owns it
+	o.Events.ExplainLoss = func(how queue.Exit) any {
 		set, i := e.settings.Load(), 0
 		for i < len(known) && known[i].how != how {
 			i++
 		}
 		if i == len(known) {
-			known = append(known, lossSource{})
+			known = append(known, new(lossSource))
 		}
 		if known[i].set != set {
-			known[i] = lossSource{how, set, explainLoss(rs.applying.Load(), e.def, set, how)}
+			known[i] = &lossSource{how, set, explainLoss(rs.applying.Load(), e.def, set, how)}
 		}
-		rs.losses.Add(known[i].Source, n, key, losses.Client{})
+		return known[i]
 	}
 }
 
@@ -58,12 +61,12 @@ func (rs *Records) keepBooks(e *engine, o *queue.Options) {
 func streamLoss(e *engine, events queue.Events) func(uint64) {
 	return func(n uint64) {
 		if !e.def.Hidden() && e.settings.Load().Role != queue.Copy { // the primary reports for a copy
-			events.OnLoss(queue.ExitDeleted, n, nil)
+			events.OnLoss(queue.Loss{How: queue.ExitDeleted, Cause: events.ExplainLoss(queue.ExitDeleted), Messages: n})
 		}
 	}
 }
 
-// lossSource caches a result of explainLoss.
+// lossSource caches a result of explainLoss. It is immutable.
 type lossSource struct {
 	how queue.Exit
 	set *policy.Settings

@@ -67,6 +67,9 @@ type Status struct {
 	Resident    int64 // bytes of message memory
 }
 
+// Held returns the number of messages in all states.
+func (s Status) Held() int { return s.Ready + s.Unacked + s.Delayed + s.DeadLetters }
+
 // Publication is a block of messages for one queue.
 type Publication struct {
 	Block block.Block

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"encoding/binary"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -78,7 +79,8 @@ func (s *sums) balance() uint64 {
 type books struct {
 	q *Queue
 	sums
-	timer   *time.Timer // set while store is scheduled
+	timer   *time.Timer  // set while store is scheduled
+	losses  *lossReports // nil until the first loss
 	changed bool
 	refused atomic.Bool // the last write has failed
 }
@@ -119,21 +121,29 @@ func (k *books) leave(how Exit, runs ...run) {
 			n += uint64(r.hi - r.lo + 1 - r.blk.acked.countRange(r.lo, r.hi))
 		}
 	}
-	k.count(how, n, nil)
+	k.count(how, n)
+	if how >= ExitRejected {
+		stored := slices.ContainsFunc(runs, func(r run) bool { return r.blk.inLog() })
+		k.report(Loss{How: how, Messages: n}, stored)
+	}
 }
 
-func (k *books) count(how Exit, n uint64, key []byte) {
+func (k *books) count(how Exit, n uint64) {
 	if n > 0 && how < bookedExits {
 		k.Left[how] += n
 		k.changed = true
 	}
-	k.reportLoss(how, n, key)
 }
 
-func (k *books) reportLoss(how Exit, n uint64, key []byte) {
-	if how >= ExitRejected && n > 0 && k.q.opts.Events.OnLoss != nil {
-		k.q.opts.Events.OnLoss(how, n, key)
+// report passes a loss on. stored says that the log may have its messages.
+func (k *books) report(l Loss, stored bool) {
+	if l.Messages == 0 || k.q.opts.Events.OnLoss == nil {
+		return
 	}
+	if k.losses == nil {
+		k.losses = &lossReports{q: k.q}
+	}
+	k.losses.add(l, stored && k.q.opts.Durable)
 }
 
 func (k *books) discarded(reason deadletter.Reason, runs []run) {
@@ -148,8 +158,8 @@ func (k *books) discarded(reason deadletter.Reason, runs []run) {
 func (k *books) rebook(how Exit, n uint64, key []byte) {
 	booked := min(n, k.Left[ExitDeadLettered])
 	k.Left[ExitDeadLettered] -= booked
-	k.count(how, booked, key)
-	k.reportLoss(how, n-booked, key)
+	k.count(how, booked)
+	k.report(Loss{How: how, Messages: n, Key: key}, true)
 }
 
 // stranded books the dead letters of runs that have lost their only target.
@@ -168,12 +178,26 @@ func (k *books) stranded(runs ...run) {
 // Lose reports that n of the records reach no queue. key is the routing key of one, or nil. Call it
 // only during Router.DeadLetter.
 func (l *DeadLetterBatch) Lose(n int, key []byte) {
+	lost := Loss{How: ExitNoTarget, Messages: uint64(n), Key: key}
 	switch {
 	case l.queue == nil:
 	case l.refused:
-		l.queue.books.reportLoss(ExitNoTarget, uint64(n), key)
+		l.queue.books.report(lost, false)
+	case l.To == 0:
+		l.lost = addLoss(l.lost, lost)
 	default:
 		l.queue.books.rebook(ExitNoTarget, uint64(n), key)
+	}
+}
+
+// routed books the losses of a batch that is done. Until then its records stay in the log, and a
+// failure or the next engine routes them again.
+func (k *books) routed(lost []Loss) {
+	if k.q.life.ended() && !k.q.life.deleted() {
+		return
+	}
+	for _, l := range lost {
+		k.rebook(l.How, l.Messages, l.Key)
 	}
 }
 
@@ -182,15 +206,16 @@ func (k *books) turnedAway(p *Publication, n int, kept bool) {
 	switch {
 	case kept:
 	case p.SenderRetains:
-		k.reportLoss(ExitLetterRefused, uint64(n), nil)
+		k.report(Loss{How: ExitLetterRefused, Messages: uint64(n)}, false)
 	default:
-		k.reportLoss(ExitRefused, uint64(n), nil)
+		k.report(Loss{How: ExitRefused, Messages: uint64(n)}, false)
 	}
 }
 
 // deleted reports what goes with the queue.
 func (k *books) deleted() {
 	q := k.q
+	k.losses.finish()
 	if q.life.isCopy() { // its source reports that
 		return
 	}
@@ -198,7 +223,7 @@ func (k *books) deleted() {
 	if q.idle.expired {
 		how = ExitQueueExpired
 	}
-	k.reportLoss(how, q.backlog.present()+uint64(q.deadLetters.waiting()), nil)
+	k.report(Loss{How: how, Messages: q.backlog.present() + uint64(q.deadLetters.waiting())}, false)
 }
 
 // load takes over stored sums. Unreadable ones start again from zero.
@@ -220,8 +245,9 @@ func (k *books) open() {
 	} else if q.opts.Incoming == nil {
 		transient, k.Transient = min(missing, k.Transient), 0
 	}
-	k.count(ExitRestart, transient, nil)
-	k.count(ExitUnrecorded, missing-transient, nil)
+	k.count(ExitRestart, transient)
+	k.report(Loss{How: ExitRestart, Messages: transient}, true)
+	k.count(ExitUnrecorded, missing-transient)
 	k.storeSoon()
 }
 

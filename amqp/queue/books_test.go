@@ -12,7 +12,7 @@ func newBookedJourney(t *testing.T) (*journey, *[Exits]uint64) {
 	j.q.Stop()
 	j.log = newScriptLog()
 	j.opts.Log, j.opts.Features.StoresBooks = j.log, func() bool { return true }
-	j.opts.Events.OnLoss = func(how Exit, n uint64, _ []byte) { lost[how] += n }
+	j.opts.Events.OnLoss = func(l Loss) { lost[l.How] += l.Messages }
 	j.q = New(j.opts)
 	t.Cleanup(func() { j.q.Drop() })
 	return j, lost
@@ -81,4 +81,38 @@ func TestBooksAfterACrash(t *testing.T) {
 			t.Errorf("the losses are %v", *lost)
 		}
 	})
+}
+
+// The first engine dies before its log has stored anything of the loss, and the second one afterwards.
+func TestNoLossCountsTwice(t *testing.T) {
+	for how, lose := range map[Exit]func(*journey){
+		ExitOverflow: func(j *journey) { j.opts.Settings.MaxLength = 1 },
+		ExitNoTarget: func(j *journey) {
+			j.opts.Settings.MaxLength, j.opts.Settings.DeadLetters = 1, true
+			j.opts.Router.DeadLetter = func(l *DeadLetterBatch) {
+				l.Lose(len(l.Records), nil)
+				time.AfterFunc(time.Millisecond, l.Done)
+			}
+		},
+		ExitRestart: func(j *journey) { publish(j.q, 10, 14, 16, false) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			j, lost := newBookedJourney(t)
+			j.add(5)
+			lose(j)
+			time.Sleep(2 * booksDelay)
+			j.log.flush(j.q)
+			for _, stores := range []bool{false, true, true} {
+				j.restarted(false)
+				time.Sleep(lossPause / 2)
+				synctest.Wait()
+				if stores {
+					j.log.flush(j.q)
+				}
+			}
+			if lost[how] != 4 {
+				t.Errorf("%d messages count as %v, want 4", lost[how], how)
+			}
+		})
+	}
 }

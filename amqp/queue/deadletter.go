@@ -58,6 +58,7 @@ type DeadLetterBatch struct {
 	queue  *Queue
 	at     []run    // location of each record if To is 0; of a refused one only after SendLater
 	later  []uint32 // number of deferred targets of each record; nil if there are none
+	lost   []Loss   // see Lose
 	// refused marks messages that the full queue never accepted. batch is counted down when they
 	// are stored, and is nil if their publisher does not wait.
 	refused bool
@@ -313,6 +314,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 			pos += block.RecordLen(r.blk.buf[pos:])
 		}
 	}
+	q.watchRetries(l)
 	// Done is often called before DeadLetter returns, because all records were deferred or have no
 	// target. That case skips the inbox.
 	var early atomic.Bool
@@ -321,6 +323,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 		if early.Swap(true) {
 			q.post(&item{fn: func() {
 				dl.routing -= size
+				q.books.routed(l.lost)
 				dl.deadLettered(runs)
 			}})
 		}
@@ -337,6 +340,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	done := early.Swap(true)
 	if done {
 		dl.routing -= size
+		q.books.routed(l.lost)
 	}
 	dl.routed(l, runs, done)
 }

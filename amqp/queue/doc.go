@@ -81,7 +81,7 @@
 // Queue. The path calls it in few places, each behind a test that costs other queues next to nothing.
 //
 //		feature                          type                        file
-//		accounting                       books                       books.go
+//		accounting                       books                       books.go, loss.go
 //		annotations of AMQP 1.0          annotator                   annotations.go
 //		basic.get                        gets                        get.go
 //		dead letters                     deadLetters                 deadletter.go

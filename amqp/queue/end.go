@@ -220,6 +220,7 @@ func (q *Queue) stop(retire bool) {
 			q.opts.Log.Submit(op)
 		}
 	}
+	q.books.losses.finish()
 	if retire {
 		q.log.deleteSpilled(q.pager.spilled())
 	}
@@ -244,6 +245,9 @@ func (q *Queue) FlushGone() {
 			q.log.flushAcked()
 			q.log.flushDeletes()
 			q.books.store()
+			if q.books.losses.pending() {
+				q.log.commit(func(error) {})
+			}
 		}
 	})
 }

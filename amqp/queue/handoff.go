@@ -477,6 +477,7 @@ func (d *Handoff) Complete() (e *HandoffState) {
 		e = q.consumers.handoffState()
 		parked := q.parked
 		q.parked = nil
+		q.books.losses.finish()
 		q.leave(nil, func(c *Consumer) bool { return c.Tracked })
 		q.parked = e.take(parked)
 		q.unpark()

@@ -26,7 +26,7 @@ type keepingQueue struct {
 func (h *keepingQueue) start() {
 	o := Options{ID: 1, Durable: true, Replicated: h.replicated, Log: h.log, Recovered: h.log.recovered(false), Bin: idleBin{}, Settings: NoSettings}
 	o.Settings.Undo, o.Settings.Replay = true, true
-	o.Events.OnLoss = func(how Exit, n uint64, _ []byte) { h.lost[how] += n }
+	o.Events.OnLoss = func(l Loss) { h.lost[l.How] += l.Messages }
 	h.Queue = New(o)
 	h.Begin()
 	h.log.flush(h.Queue)

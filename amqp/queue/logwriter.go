@@ -175,6 +175,9 @@ func (lw *logWriter) commit(done func(error)) { lw.commitAs(false, done) }
 func (lw *logWriter) commitAs(lazy bool, done func(error)) {
 	q := lw.q
 	b := &barrier{q: q, before: lw.failures.Load(), done: done} // read before an op can fail
+	if !lazy && q.books.losses.pending() {
+		b.losses = q.books.losses.seal()
+	}
 	lw.deleteAgain()
 	lw.flushAcked()
 	lw.flushDeletes()
@@ -193,6 +196,7 @@ type barrier struct {
 	q      *Queue
 	before int64 // logWriter.failures before the ops that the barrier covers
 	done   func(error)
+	losses *sealedLosses // may be nil
 }
 
 // errNotWritten means that a deletion failed and will be retried.
@@ -206,6 +210,9 @@ func (b *barrier) Done(_ *block.Op, err error) {
 	}
 	if err != nil && b.q.opts.Replicated {
 		err = ErrUnavailable // the next leader knows
+	}
+	if b.losses != nil {
+		b.losses.done(err)
 	}
 	b.done(err)
 }

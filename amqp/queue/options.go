@@ -12,7 +12,7 @@ import (
 // Options configure a Queue for its lifetime.
 type Options struct {
 	ID         uint64
-	Name       string // for logs
+	Name       string // for logs, and as x-death has it
 	LogID      uint64 // the queue's ID in Log; 0 means ID
 	Durable    bool   // persistent messages survive a restart
 	AutoDelete bool   // Events.OnUnused is called when the last consumer has left
@@ -121,9 +121,12 @@ type Events struct {
 	OnCondemned func()
 	// OnConsumed reports messages that are acknowledged, or sent to a client that will not acknowledge.
 	OnConsumed func(Range)
-	// OnLoss, if set, is told of n messages that neither a consumer nor another queue will get. key
-	// is a routing key that found no queue, or nil. The runner and New call it; it must not block.
-	OnLoss func(how Exit, n uint64, key []byte)
+	// ExplainLoss, if set, returns a comparable Loss.Cause. The runner and New call it at the time of the
+	// loss, because the settings may change before OnLoss. It must not block.
+	ExplainLoss func(Exit) any
+	// OnLoss, if set, is told of each loss once it is durable (loss.go). Any goroutine may call it,
+	// but only one at a time. It must not block.
+	OnLoss func(Loss)
 }
 
 // Features say which newer formats and rules the cluster has adopted. The answers change during a

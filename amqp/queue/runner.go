@@ -196,6 +196,9 @@ func (q *Queue) afterBatch() {
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()
 	q.log.reviewLazy()
+	if q.books.losses.pending() {
+		q.books.losses.endRound()
+	}
 	q.books.storeSoon()
 	q.pager.releaseHeld()
 	q.counters.publish(q)

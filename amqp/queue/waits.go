@@ -29,6 +29,8 @@ type Waits struct {
 	// consumer. The same holds for a work queue whose consumers did not return after a restart.
 	// So beyond longDelay, messages must have expired: they then show in the queue that gets them.
 	Delays bool
+	// Loop is a message that dead-lettering keeps bringing back, or nil.
+	Loop *RetryLoop
 }
 
 const (
@@ -54,7 +56,8 @@ type waits struct {
 	total, blocked, refused atomic.Int64 // the last two are Unix milliseconds
 	throttled               atomic.Int64 // likewise, or stillThrottled
 	delays, surveying       atomic.Bool
-	last                    atomic.Pointer[survey] // nil for an empty queue
+	last                    atomic.Pointer[survey]    // nil for an empty queue
+	loop                    atomic.Pointer[RetryLoop] // the latest, which may have ended
 }
 
 // survey is an immutable result of looking for the oldest message.
@@ -110,6 +113,9 @@ func (q *Queue) Waits() Waits {
 	lately := func(at int64) bool { return at != 0 && q.opts.Now()-at < fullFor }
 	out := Waits{Total: w.total.Load(), Delays: w.delays.Load(), Blocking: lately(w.blocked.Load()), Refusing: lately(w.refused.Load())}
 	out.RateLimited = lately(w.throttled.Load())
+	if l := w.loop.Load(); l != nil && q.opts.Now() < l.until {
+		out.Loop = l
+	}
 	if state.messages == 0 {
 		return out
 	}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -213,13 +212,7 @@ func TestMistakesAreUndone(t *testing.T) {
 				must(ch.QueueDeclarePassive(v.name, true, false, false, false, nil))
 			}
 			v.soon("6 "+m.reason, v.kept)
-			// What the queue drops by itself need not be durable yet. The next engine drops and counts it again.
-			again := strings.HasPrefix(v.name, "late") && slices.Contains([]string{"ttl", "limit", "target"}, m.name)
-			if again {
-				v.soon(strings.TrimPrefix(lossOfMistake[m.name], "6"), func() string { return regexp.MustCompile(`^([6-9]|1[0-2])`).ReplaceAllString(v.lost(), "") })
-			} else {
-				v.soon(lossOfMistake[m.name], v.lost)
-			}
+			v.soon(lossOfMistake[m.name], v.lost)
 			v.policy(`{"replay": "off"}`) // replaces the wrong one
 			r := &adminv1.RestoreKeptRequest{}
 			if m.reason == undo.Acknowledged {
@@ -230,7 +223,7 @@ func TestMistakesAreUndone(t *testing.T) {
 			}
 			v.expect(0, 1, 2, 3, 4, 5)
 			v.soon("", v.kept)
-			if !again && strings.Contains(v.warnings(), v.name) {
+			if strings.Contains(v.warnings(), v.name) {
 				t.Errorf("%s: the doctor still warns", v.name)
 			}
 			s := other.Broker().State()

@@ -120,10 +120,18 @@ func (l *Ledger) Stores() bool { return l.Writers != nil && upgrade.Books.In(l.o
 // Add records n lost messages. key is the routing key of one, or nil. It allocates only for a new
 // entry or sample.
 func (l *Ledger) Add(from Source, n uint64, key []byte, by Client) {
+	l.AddSince(time.Time{}, from, n, key, by)
+}
+
+// AddSince is Add for a loss that has begun earlier, unless since is zero.
+func (l *Ledger) AddSince(since time.Time, from Source, n uint64, key []byte, by Client) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.rowOf(from, now)
+	if !since.IsZero() && since.Before(r.First) {
+		r.First = since
+	}
 	burst := now.Sub(r.Last) > tick
 	r.Messages, r.Last = r.Messages+n, now
 	if key != nil && r.Via != "" && len(r.Keys) < Samples && !slices.ContainsFunc(r.Keys, func(k string) bool { return k == string(key) }) {
