@@ -340,6 +340,11 @@ func rabbitQueues(a *ctl.App) []*cobra.Command {
 					return err
 				}
 				c.WarnAll(plan.GetWarnings())
+				for _, step := range plan.GetSteps() { // RabbitMQ's output has no place for what is replaced
+					if step.GetAction() == adminv1.DefinitionAction_DEFINITION_ACTION_UPDATE {
+						c.Warn("%s", step.GetText())
+					}
+				}
 				return say(c, "Successfully imported the definitions")
 			}}),
 	}

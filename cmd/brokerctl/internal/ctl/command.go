@@ -74,6 +74,9 @@ func (v Verb) execute(c *Call) (err error) {
 	if err := c.checkFilters(v); err != nil {
 		return err
 	}
+	if err := c.checkTargets(); err != nil {
+		return err
+	}
 	if v.Subject != "" {
 		if c.name, err = c.flagOrArgument("name"); err != nil {
 			return err

@@ -23,6 +23,7 @@ var FindingColumns = output.Columns[*adminv1.Finding]{
 	{Name: "node", Get: func(f *adminv1.Finding) any { return f.GetNode() }, Extra: true},
 	{Name: "vhost", Get: func(f *adminv1.Finding) any { return f.GetVhost() }, Extra: true},
 	{Name: "object", Get: func(f *adminv1.Finding) any { return f.GetObject() }, Extra: true},
+	{Name: "changes", Get: func(f *adminv1.Finding) any { return f.GetChanges() }, Extra: true},
 }
 
 var DoctorCommand = Verb{
@@ -85,6 +86,9 @@ func (c *Call) printFindings(w io.Writer, found *adminv1.DiagnoseResponse) error
 		detail("vhost:", f.GetVhost())
 		detail("node:", f.GetNode())
 		detail("evidence:", f.GetEvidence())
+		for _, change := range f.GetChanges() {
+			detail("change:", change)
+		}
 		detail("remedy:", f.GetRemedy())
 	}
 	fmt.Fprintf(&b, "%d checks, findings: %d\n", len(found.GetChecks()), found.GetTotalSize())

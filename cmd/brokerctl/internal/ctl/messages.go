@@ -393,7 +393,7 @@ var queuesRedrive = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Uint64("count", 0, "most messages to send (those that are ready now)")
 		fs.Uint64("rate", 0, "most messages per second (no limit)")
-		fs.String("exchange", "", "send all to this exchange instead, with the routing key they came with")
+		fs.String("exchange", "", "send all to this exchange instead, with the routing key they came with; amq.default is the default exchange")
 		fs.Bool("original-exchange", false, "publish to the exchange that each first came through; every bound queue gets a copy, even one that deduplicates")
 		fs.Bool("dry-run", false, "only tell what would be sent")
 		messageFilterFlags(fs, true)
@@ -411,6 +411,9 @@ func runRedrive(c *Call) error {
 		return err
 	}
 	r.Exchange, r.OriginalExchange = optional(c, "exchange", c.Text), c.Bool("original-exchange")
+	if r.GetExchange() == "amq.default" {
+		r.Exchange = new("")
+	}
 	r.SourceQueue = c.Changed("original-exchange") && !r.OriginalExchange
 	ctx, cancel := c.bounds()
 	defer cancel()

@@ -106,7 +106,11 @@ var parametersSet = Verb{
 }
 
 func (c *Call) PutParameter(p *adminv1.Parameter) (created bool, _ error) {
+	ended := c.endedByParameter(p)
 	r, err := c.parameters().PutParameter(c.Ctx, &adminv1.PutParameterRequest{Parameter: p})
+	if err == nil {
+		c.warnEnded("parameter", p.Name, ended)
+	}
 	c.WarnAll(r.GetWarnings())
 	return r.GetCreated(), err
 }

@@ -80,8 +80,10 @@ var permissionsSet = Verb{
 			}
 			p.User, args = args[0], args[1:]
 		}
+		var ended []string
 		switch len(args) {
 		case 0:
+			ended = c.endedByPermission(p)
 		case 3:
 			if c.Changed("configure") || c.Changed("write") || c.Changed("read") {
 				return Usagef("the expressions are given as arguments and as flags; use one of these")
@@ -93,6 +95,7 @@ var permissionsSet = Verb{
 		if err := c.SetPermission(p); err != nil {
 			return err
 		}
+		c.warnEnded("user", p.User, ended)
 		return c.done(PermissionColumns.Object(p), "set the permissions of user %q in virtual host %q", p.User, p.Vhost)
 	},
 }
@@ -150,9 +153,11 @@ var topicSet = Verb{
 		if p.Exchange == "" {
 			return Usagef("name the topic exchange: --exchange EXCHANGE")
 		}
+		ended := c.endedByTopicPermission(p)
 		if err := c.SetTopicPermission(p); err != nil {
 			return err
 		}
+		c.warnEnded("user", p.User, ended)
 		return c.done(TopicPermissionColumns.Object(p), "set the topic permissions of user %q on exchange %q in virtual host %q",
 			p.User, p.Exchange, p.Vhost)
 	},

@@ -157,7 +157,11 @@ func policyNoun(operator bool) string {
 }
 
 func (c *Call) PutPolicy(p *adminv1.Policy) (created bool, _ error) {
+	ended := c.endedByPolicy(p)
 	r, err := c.policies().PutPolicy(c.Ctx, &adminv1.PutPolicyRequest{Policy: p})
+	if err == nil {
+		c.warnEnded(policyNoun(p.Operator), p.Name, ended)
+	}
 	c.WarnAll(r.GetWarnings())
 	return r.GetCreated(), err
 }

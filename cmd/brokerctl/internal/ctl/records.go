@@ -96,6 +96,16 @@ var auditColumns = output.Columns[*adminv1.AuditEntry]{
 	{Name: "node", Get: func(e *adminv1.AuditEntry) any { return e.GetNode() }, Extra: true},
 	{Name: "detail", Get: func(e *adminv1.AuditEntry) any { return e.GetDetail() }, Extra: true},
 	{Name: "error", Get: func(e *adminv1.AuditEntry) any { return e.GetError() }},
+	{Name: "messages", Get: removedMessages},
+	{Name: "uncounted", Get: func(e *adminv1.AuditEntry) any { return e.GetUncounted() }, Extra: true},
+}
+
+// removedMessages is nil rather than 0 if nothing could be counted.
+func removedMessages(e *adminv1.AuditEntry) any {
+	if e == nil || e.Messages == nil || (e.GetUncounted() && e.GetMessages() == 0) {
+		return nil
+	}
+	return e.GetMessages()
 }
 
 var AuditCommand = Verb{

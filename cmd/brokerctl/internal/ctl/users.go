@@ -231,7 +231,11 @@ var usersSetTags = Verb{
 }
 
 func (c *Call) SetTags(name string, tags []string) error {
+	ended := c.endedByTags(name, tags)
 	_, err := c.Users().SetUserTags(c.Ctx, &adminv1.SetUserTagsRequest{Name: name, Tags: tags})
+	if err == nil {
+		c.warnEnded("user", name, ended)
+	}
 	return err
 }
 

@@ -1,0 +1,70 @@
+package ctl
+
+import (
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// handleMessages has patterns for the commands that can move or destroy messages. In them, an unset
+// variable of a script must not select the default queue, node or cluster.
+var handleMessages = []string{
+	"queues delete", "queues purge", "queues get", "queues redrive", "queues move", "queues convert", "queues recover",
+	"queues *-member", "queues grow", "queues shrink", "messages delete", "messages move", "messages edit",
+	"delayed cancel", "delayed release", "streams delete", "streams trim", "streams super delete", "mqtt * delete",
+	"exchanges delete", "exchanges convert", "vhosts delete", "policies set", "policies delete",
+	"parameters set", "parameters delete", "shovels set", "shovels enable", "shovels delete",
+	"federation set", "federation enable", "federation delete", "definitions import", "definitions apply",
+	"backup restore", "undo restore", "undo erase", "migrate start", "migrate finish", "migrate abort", "migrate back",
+	"cluster join", "cluster leave", "cluster remove", "cluster rebalance", "nodes drain", "nodes reset",
+	"standby follow", "standby promote", "standby switchover", "standby rescue", "standby hand-back", "standby detach",
+
+	"delete_queue", "purge_queue", "delete_super_stream", "delete_vhost", "delete_shovel", "import_definitions",
+	"*_member", "*_replica", "grow*", "shrink", "rebalance", "drain", "reset", "force_reset", "join_cluster", "forget_cluster_node",
+	"*_policy", "set_parameter", "clear_parameter",
+}
+
+// targetFlags say what a command acts on, or where messages go. Filters and --vhost are the matter of
+// checkFilters.
+var targetFlags = []string{"name", "queue", "exchange", "to", "as", "node", "vhosts", "from", "amqp", "apply-to", "context", "config"}
+
+// emptyTarget finds a target without a value.
+func (c *Call) emptyTarget() (err error) {
+	c.Cmd.Flags().Visit(func(f *pflag.Flag) {
+		empty := f.Value.String() == ""
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			empty = len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
+		}
+		noPlace := (f.Name == "address" || f.Name == "data-dir") && c.address+c.dataDir == "" // one is enough
+		if noPlace || (empty && slices.Contains(targetFlags, f.Name)) {
+			err = Usagef("--%s is empty, and would select the default; give a value or leave it out", f.Name)
+		}
+	})
+	if len(c.Args) > 0 && c.Args[0] == "" {
+		return Usagef("the first argument is empty; give a value")
+	}
+	return err
+}
+
+// checkTargets refuses a command line that may move or destroy other messages than were meant. It only
+// warns in a dry run, and where a script for an earlier release may rely on it.
+func (c *Call) checkTargets() error {
+	empty := c.emptyTarget()
+	if empty == nil || !c.isOneOf(handleMessages) {
+		return nil
+	}
+	if !c.Bool("dry-run") {
+		me, err := c.Users().GetCurrentUser(c.Ctx, &adminv1.GetCurrentUserRequest{})
+		if err != nil {
+			c.Warn("%v", empty)
+			return err
+		}
+		if me.GetEmptyTargetsAdopted() {
+			return empty
+		}
+	}
+	c.Warn("%v", empty)
+	return nil
+}
