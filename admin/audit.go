@@ -43,8 +43,12 @@ func (svc *recordService) GetAudit(ctx context.Context, r *adminv1.GetAuditReque
 		out.Gaps = append(out.Gaps, gapsOf(found.Gaps[kind], " (kind "+string(kind)+")")...)
 	}
 	for _, e := range found.Entries { // JSON has made the texts valid
-		out.Entries = append(out.Entries, &adminv1.AuditEntry{Time: timestamppb.New(e.Time), Kind: string(e.Kind), Action: e.Action,
-			Vhost: e.VHost, Object: e.Object, User: e.User, Address: e.Address, Protocol: e.Protocol, Node: e.Node, Detail: e.Detail, Error: e.Error})
+		one := &adminv1.AuditEntry{Time: timestamppb.New(e.Time), Kind: string(e.Kind), Action: e.Action,
+			Vhost: e.VHost, Object: e.Object, User: e.User, Address: e.Address, Protocol: e.Protocol, Node: e.Node, Detail: e.Detail, Error: e.Error}
+		if e.Removed != nil {
+			one.Messages, one.Uncounted = &e.Removed.Messages, e.Removed.Uncounted
+		}
+		out.Entries = append(out.Entries, one)
 	}
 	return out, nil
 }
@@ -62,6 +66,7 @@ func (c *caller) actor() audit.Actor {
 // audited returns a context in which changes are recorded as parts of a request.
 func (c *caller) audited(ctx context.Context, method string, request func() any) context.Context {
 	by := c.actor()
+	by.Removed = new(audit.Tally)
 	by.Request = sync.OnceValue(func() audit.Entry { return entryOf(method, request()) })
 	return audit.WithActor(ctx, by)
 }
@@ -78,13 +83,14 @@ func entryOf(method string, request any) audit.Entry {
 	return e
 }
 
-// audit records a request, unless it is a permitted dry run. request and response may be nil.
-func (s *Server) audit(kind audit.Kind, c *caller, method string, request, response any, detail string, err error) {
+// audit records a request, unless it is a permitted dry run. request, response and removed may be nil.
+func (s *Server) audit(kind audit.Kind, c *caller, method string, request, response any, removed *audit.Count, detail string, err error) {
 	if r, ok := request.(interface{ GetDryRun() bool }); ok && r.GetDryRun() && !denied(err) {
 		return
 	}
 	e := c.actor().Sign(entryOf(method, request))
 	e.Kind, e.Detail, e.Error, e.Idle = kind, detail, status.Convert(err).Message(), err != nil || foundNothing(response)
+	e.Removed = removed
 	s.opts.Broker.Records().Audit().Add(e)
 }
 
@@ -99,13 +105,50 @@ func foundNothing(response any) bool {
 	return false
 }
 
+// removedBy returns how many messages a request has removed, or nil. ctx is from audited. Purges and
+// deletions count themselves, whichever request they are part of.
+func removedBy(ctx context.Context, request, response any, err error) *audit.Count {
+	if sum := audit.ActorOf(ctx).Removed.Sum(); sum != nil {
+		return sum
+	}
+	var n uint64
+	switch r := response.(type) {
+	case *adminv1.PurgeQueueResponse: // for ever, which the queue's leader does
+		n = r.GetMessages()
+	case *adminv1.TrimStreamResponse:
+		n = r.GetMessages()
+	case *adminv1.DeleteRetainedResponse:
+		n = r.GetMessages()
+	case *adminv1.EraseKeptResponse:
+		n = r.GetMessages()
+	case *adminv1.DeleteMessageResponse:
+		n = 1
+	case *adminv1.GetMessagesResponse:
+		if !takesForGood(request) {
+			return nil
+		}
+		n = uint64(len(r.GetMessages()))
+	default:
+		return nil
+	}
+	if err != nil { // the response says what was meant to go
+		return nil
+	}
+	return &audit.Count{Messages: n}
+}
+
+// takesForGood reports whether a request gets messages without requeueing them.
+func takesForGood(request any) bool {
+	get, _ := request.(*adminv1.GetMessagesRequest)
+	return get.GetAckMode() == adminv1.AckMode_ACK_MODE_ACKNOWLEDGE || get.GetAckMode() == adminv1.AckMode_ACK_MODE_REJECT
+}
+
 // auditKind classifies a method that changes something.
 func auditKind(method string, request any, err error) audit.Kind {
-	get, _ := request.(*adminv1.GetMessagesRequest)
 	switch name := path.Base(method); {
 	case slices.Contains([]codes.Code{codes.PermissionDenied, codes.NotFound, codes.InvalidArgument}, status.Code(err)):
 		return audit.Refusal // what had no effect must not push out what had
-	case get.GetAckMode() == adminv1.AckMode_ACK_MODE_ACKNOWLEDGE, get.GetAckMode() == adminv1.AckMode_ACK_MODE_REJECT:
+	case takesForGood(request):
 		return audit.Purge
 	case name == "PublishMessage", name == "GetMessages":
 		return audit.Message

@@ -130,11 +130,12 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 		return nil, status.FromContextError(err).Err()
 	}
 	begin := time.Now()
-	response, err := handler(c.audited(call.ctx, info.FullMethod, func() any { return request }), request)
+	audited := c.audited(call.ctx, info.FullMethod, func() any { return request })
+	response, err := handler(audited, request)
 	if err != nil {
 		err = cmp.Or(call.lost(), toStatus(err))
 	}
-	s.ended(c, info.FullMethod, request, response, begin, err)
+	s.ended(audited, c, info.FullMethod, request, response, begin, err)
 	return response, err
 }
 
@@ -167,7 +168,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		begin := time.Now()
 		err := guard(func() error { return handler(srv, checked) })
 		if err = cmp.Or(checked.lost(), toStatus(err)); !checked.refused {
-			s.ended(c, info.FullMethod, checked.request, nil, begin, err)
+			s.ended(checked.ctx, c, info.FullMethod, checked.request, nil, begin, err)
 		}
 		result <- err
 	}()
@@ -220,7 +221,7 @@ func (s *Server) authorize(c *caller, method string, request any) error {
 	err := s.check(c, method, request)
 	if err != nil {
 		if rules[method].change || denied(err) {
-			s.audit(audit.Refusal, c, method, request, nil, "", err)
+			s.audit(audit.Refusal, c, method, request, nil, nil, "", err)
 		}
 		s.log.Warn("admin request refused", "user", c.title(), "address", c.address, "method", method, "error", status.Convert(err).Message())
 	}
@@ -228,15 +229,15 @@ func (s *Server) authorize(c *caller, method string, request any) error {
 }
 
 // ended logs and audits a change, successful or not. Of other calls it audits a missing permission.
-func (s *Server) ended(c *caller, method string, request, response any, begin time.Time, err error) {
+func (s *Server) ended(ctx context.Context, c *caller, method string, request, response any, begin time.Time, err error) {
 	if !rules[method].change {
 		if denied(err) {
-			s.audit(audit.Refusal, c, method, request, nil, "", err)
+			s.audit(audit.Refusal, c, method, request, nil, nil, "", err)
 		}
 		return
 	}
 	described := describe(request, err != nil)
-	s.audit(auditKind(method, request, err), c, method, request, response, described, err)
+	s.audit(auditKind(method, request, err), c, method, request, response, removedBy(ctx, request, response, err), described, err)
 	args := []any{"user", c.title(), "address", c.address, "method", method, "request", described,
 		"took", time.Since(begin).Round(time.Millisecond)}
 	if err != nil {

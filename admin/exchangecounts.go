@@ -7,10 +7,12 @@ import (
 
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// exchangeCounts holds message counts, summed over nodes, of the exchanges with any traffic.
+// exchangeCounts holds message counts, summed over nodes, of the exchanges with any traffic, and of
+// those that delay messages.
 type exchangeCounts map[exchangeName]*adminv1.Exchange
 
 type exchangeName struct{ vhost, name string }
@@ -18,6 +20,9 @@ type exchangeName struct{ vhost, name string }
 // addTraffic adds the counts and rates of from, which may be nil, to those of x.
 func addTraffic(x, from *adminv1.Exchange) *adminv1.Exchange {
 	x.Messages, x.Rates = rates.Sum(x.Messages, from.GetMessages()), rates.Sum(x.Rates, from.GetRates())
+	if from != nil && from.MessagesDelayed != nil { // two nodes may report the same messages during a move
+		x.MessagesDelayed = new(max(x.GetMessagesDelayed(), from.GetMessagesDelayed()))
+	}
 	return x
 }
 
@@ -28,6 +33,11 @@ func (svc *exchangeService) exchangeCounts(ctx context.Context, vhost string, lo
 		if vhost == "" || t.VHost == vhost {
 			c[exchangeName{t.VHost, t.Name}] = &adminv1.Exchange{Messages: rates.Show(rates.ExchangeCounts(t)), Rates: svc.meter.OfExchange(t.VHost, t.Name)}
 		}
+	}
+	for q, st := range svc.broker.DelayStores {
+		exchange, _ := q.StoreOf()
+		name := exchangeName{q.VHost, exchange}
+		c[name] = addTraffic(&adminv1.Exchange{MessagesDelayed: new(uint64(st.Held()))}, c[name])
 	}
 	if local {
 		return c
@@ -50,6 +60,13 @@ func (svc *exchangeService) exchangeCounts(ctx context.Context, vhost string, lo
 func (svc *exchangeService) countExchange(ctx context.Context, out *adminv1.GetExchangeResponse, r *adminv1.GetExchangeRequest) {
 	out.Exchange.Messages = rates.Show(rates.ExchangeCounts(svc.broker.TrafficOf(r.GetVhost(), r.GetName())))
 	out.Exchange.Rates = svc.meter.OfExchange(r.GetVhost(), r.GetName())
+	if x := svc.broker.State().Exchange(r.GetVhost(), r.GetName()); x != nil {
+		for _, q := range svc.broker.State().Stores(x) {
+			if g := svc.broker.Gauge(q.ID); g != nil && q.Role() == meta.RoleDelay {
+				out.Exchange.MessagesDelayed = new(uint64(g.Counters().Held()))
+			}
+		}
+	}
 	if r.GetWithHistory() {
 		out.Histories = append(histories(svc.meter.ExchangeHistory(r.GetVhost(), r.GetName())), svc.meter.LostHistories()...)
 	}

@@ -54,7 +54,7 @@ func (l *queueLister) passes(f *queueFilter, q *indexed) bool {
 			return f.orFailing
 		}
 		n := g.Counters()
-		return n.Ready+n.Unacked+n.Delayed+n.DeadLetters > 0 || f.orFailing && l.meter.GivesUp(q.ID)
+		return n.Ready+n.Unacked+n.Delayed+n.DeadLetters > 0 || (f.orFailing && (l.meter.GivesUp(q.ID) || g.Waits().Loop.Fails()))
 	}
 	return true
 }
@@ -281,7 +281,7 @@ func waitsOf(w queue.Waits, st queue.Status) *adminv1.QueueWaits {
 		return nil
 	}
 	out := &adminv1.QueueWaits{StandingMs: uint64(w.Standing), HeldBack: uint64(w.HeldBack), Blocking: w.Blocking, Refusing: w.Refusing,
-		Delays: w.Delays, RateLimited: w.RateLimited, HeadTimestamp: w.HeadTimestamp}
+		Delays: w.Delays, RateLimited: w.RateLimited, HeadTimestamp: w.HeadTimestamp, RetryLoop: w.Loop.Fails()}
 	if w.Oldest != queue.None {
 		out.OldestMs = new(uint64(w.Oldest))
 	}

@@ -217,7 +217,8 @@ func (a *Access) Close() {
 
 // propose commits a change in the name of the connection's user.
 func (a *Access) propose(c meta.Command) (meta.Result, error) {
-	return a.broker.cluster.ProposeAs(audit.WithActor(a.context(), a.actor()), a.user.Name, c)
+	ctx := a.broker.records.countCascade(c).in(a.context())
+	return a.broker.cluster.ProposeAs(audit.WithActor(ctx, a.actor()), a.user.Name, c)
 }
 
 // context returns the context that bounds a's operations.

@@ -42,7 +42,7 @@ func (ad *Admin) put(ctx context.Context, c meta.Command, checks ...error) (crea
 	if err := cmp.Or(checks...); err != nil {
 		return false, err
 	}
-	r, err := ad.broker.cluster.Propose(ctx, c)
+	r, err := ad.broker.cluster.Propose(ad.broker.records.countCascade(c).in(ctx), c)
 	return r.Created, err
 }
 

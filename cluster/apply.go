@@ -57,8 +57,10 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	}
 	if old == nil {
 		groups = true
+		b.records.changes.Reset()
 		return b.replace(new)
 	}
+	b.records.changes.Follow(old, changes)
 	affected := b.policies.follow(new, changes)
 	if len(affected) > 0 {
 		b.types.policiesChanged()

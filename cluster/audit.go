@@ -32,11 +32,8 @@ func (a *Access) actor() audit.Actor {
 	return by
 }
 
-// These context keys add to the entry for the deletion of a queue.
-type (
-	messagesKey struct{} // the number of its messages
-	unusedKey   struct{} // why the broker itself deletes it
-)
+// unusedKey is the context key for why the broker itself deletes a queue.
+type unusedKey struct{}
 
 // auditProposal implements membership.Options.Proposed. Every change passes it, whatever its way in.
 func (rs *Records) auditProposal(ctx context.Context, user string, before *meta.State, c meta.Command, r meta.Result, err error) {
@@ -48,22 +45,32 @@ func (rs *Records) auditProposal(ctx context.Context, user string, before *meta.
 	if err != nil && !uncertain || before == nil || rs.opts.AuditRetention == 0 && by.Address == "" {
 		return
 	}
+	held, _ := ctx.Value(doomedKey{}).(doomed)
+	if _, ok := c.(meta.RemoveNode); ok {
+		held = uncounted(before.QueuesDeletedBy(c))
+	}
 	e := audit.Describe(before, c, r.Created || uncertain)
+	e.Removed = held.sum()
+	if uncertain && e.Removed != nil { // a second attempt would count them again
+		by.Removed.Add(&audit.Count{Uncounted: true})
+	} else {
+		by.Removed.Add(e.Removed)
+	}
 	if e.Kind == "" {
 		return
 	}
 	if uncertain {
 		e.Error = "the outcome is unknown: " + err.Error()
 	}
-	if n, ok := ctx.Value(messagesKey{}).(int); ok {
-		e.Detail = audit.Messages(n)
+	if e.Removed != nil && e.Detail == "" {
+		e.Detail = e.Removed.String()
 	}
 	if why, ok := ctx.Value(unusedKey{}).(string); ok {
 		e.Kind, e.Detail = audit.Expiry, why+", "+e.Detail
 	}
 	rs.auditChange(by, e)
 	if v, ok := c.(meta.DeleteVHost); ok && !uncertain {
-		for _, e := range audit.QueuesOf(before, v.Name) {
+		for _, e := range audit.QueuesOf(before, v.Name, held) {
 			rs.audit.Add(by.Sign(e))
 		}
 	}
@@ -87,7 +94,9 @@ func (rs *Records) auditChange(by audit.Actor, e audit.Entry) {
 
 // auditPurge records a purge. One that removes nothing durable must not push out those that do.
 func (a *Access) auditPurge(name string, messages int) {
-	e := audit.Entry{Kind: audit.Purge, Action: "PurgeQueue", VHost: a.vhost, Object: name, Detail: audit.Messages(messages)}
+	removed := &audit.Count{Messages: uint64(messages)}
+	a.actor().Removed.Add(removed)
+	e := audit.Entry{Kind: audit.Purge, Action: "PurgeQueue", VHost: a.vhost, Object: name, Detail: removed.String(), Removed: removed}
 	if q := a.State().Queue(a.vhost, name); messages == 0 || q != nil && !q.Durable {
 		e.Kind = audit.Message
 	}

@@ -269,7 +269,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}
-	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log, command: b.deletionOf}
+	b.deleter = deleter{finder: &b.finder, records: &b.records, tasks: b.tasks, log: b.log, command: b.deletionOf}
 	b.events = b.newEvents()
 	b.openParts()
 	b.openExchangeFeatures()

@@ -9,12 +9,14 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // deleter deletes queues, so that the node that leads a queue and the metadata agree on it.
 type deleter struct {
 	finder  *finder
+	records *Records
 	tasks   *tasks.Tasks
 	log     *slog.Logger
 	keeper  atomic.Pointer[Keeper]
@@ -36,7 +38,7 @@ func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h que
 func (d *deleter) deleteNow(ctx context.Context, actor string, q *meta.Queue, h queue.Handle, ifUnused, ifEmpty bool) (messages int, err error) {
 	unlock := d.finder.engines.lockDelete(q.ID)
 	defer unlock()
-	messages, err = h.PrepareDelete(ifUnused, ifEmpty)
+	messages, held, err := d.records.prepareDelete(ctx, q, h, ifUnused, ifEmpty)
 	if errors.Is(err, queue.ErrGone) {
 		return 0, d.awaitDeleted(q)
 	}
@@ -54,7 +56,7 @@ func (d *deleter) deleteNow(ctx context.Context, actor string, q *meta.Queue, h 
 		err = d.finder.cluster.NotifyStandby(ctx, meta.QueueLost, q)
 	}
 	if err == nil {
-		_, err = d.finder.cluster.ProposeAs(context.WithValue(ctx, messagesKey{}, messages), actor, command)
+		_, err = d.finder.cluster.ProposeAs(d.records.deleting(ctx, command, held), actor, command)
 	}
 	switch {
 	case errors.Is(err, meta.ErrNoQueue): // deleted with its owner or vhost, or concurrently
@@ -80,7 +82,9 @@ func (d *deleter) condemned(e *engine) {
 	complete := func() {
 		ctx := d.tasks.Staying()
 		for backoff := new(tasks.Backoff); d.finder.engines.get(q.ID) == e; {
-			_, err := d.finder.cluster.ProposeAs(ctx, "", d.command(q))
+			command := d.command(q)
+			held := &audit.Count{Messages: uint64(e.meter().Counters().Held())}
+			_, err := d.finder.cluster.ProposeAs(d.records.deleting(ctx, command, held), "", command)
 			if err == nil || errors.Is(err, meta.ErrNoQueue) || !backoff.Wait(ctx) {
 				return
 			}

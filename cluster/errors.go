@@ -35,7 +35,17 @@ func errClientLimit(format string, args ...any) error {
 }
 
 // errNotFound means that an exchange or queue does not exist.
-func errNotFound(r resource) error { return wire.Errorf(wire.NotFound, "no %s", r) }
+func errNotFound(r resource) error {
+	return wire.Errorf(wire.NotFound, "no %s", r).Because(Missing{r.name, r.kind == kindExchange})
+}
+
+// Missing is the cause of a 404 for a queue or an exchange that does not exist.
+type Missing struct {
+	Name     string
+	Exchange bool
+}
+
+func (m Missing) Error() string { return "'" + m.Name + "' does not exist" }
 
 // errLocked means that a queue belongs to another connection, or is not exclusive when it was asked
 // for as exclusive.

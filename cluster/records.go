@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/cluster/records/changes"
 	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/republish"
@@ -26,6 +27,7 @@ type Records struct {
 	history *history.Recorder
 	audit   *audit.Trail
 	losses  *losses.Ledger
+	changes changes.Log
 
 	// unfollowLetters is set while the history follows dead letters. Broker.mu guards it.
 	unfollowLetters func()
@@ -77,6 +79,9 @@ func (rs *Records) History() *history.Recorder { return rs.history }
 
 // Audit returns the audit trail.
 func (rs *Records) Audit() *audit.Trail { return rs.audit }
+
+// Changes returns the latest changes of the metadata, which are only in memory.
+func (rs *Records) Changes() *changes.Log { return &rs.changes }
 
 // Leader returns the id of the node that leads the streams of records, or "".
 func (rs *Records) Leader() string {

@@ -58,14 +58,14 @@ func (b *Broker) LedQueues() iter.Seq2[*meta.Queue, queue.Status] {
 	}
 }
 
-// WaitingDue yields the stores of delayed exchanges that this node leads, with the number of their due
-// messages that wait to be sent, if there are any.
-func (b *Broker) WaitingDue(yield func(*meta.Queue, int) bool) {
+// DelayStores is LedQueues for the stores of delaying exchanges. Status.DeadLetters counts the due
+// messages that wait to be sent.
+func (b *Broker) DelayStores(yield func(*meta.Queue, queue.Status) bool) {
 	for _, e := range b.engines.all() {
-		if e.def.Role() != meta.RoleDelay {
+		if e.def.Role() != meta.RoleDelay || b.State().QueueByID(e.def.ID) == nil { // undo may keep a deleted one running
 			continue
 		}
-		if n := e.meter().Counters().DeadLetters; n > 0 && !yield(e.def, n) {
+		if !yield(e.def, e.meter().Counters()) {
 			return
 		}
 	}

@@ -104,5 +104,5 @@ func (b *Broker) DelayedMessages(x *meta.Exchange) (int64, error) {
 		return 0, nil
 	}
 	s, err := b.engines.handle(q).Status()
-	return int64(s.Ready + s.Unacked + s.Delayed + s.DeadLetters), err
+	return int64(s.Held()), err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/internal/recent"
 )
 
@@ -21,6 +22,11 @@ type Failures struct {
 	Name, Cause       string // of the last connection and failure
 	Count             int
 	First, Last       time.Time
+
+	// What the last failure lacked, if that is known.
+	Login   string          // the name under which a login was refused
+	Denied  bool            // a permission
+	Missing cluster.Missing // a queue or an exchange
 }
 
 // application tells clients apart across their connections.
@@ -28,13 +34,21 @@ type application struct{ vhost, user, host, name string }
 
 // Failed notes that a request of the client was refused. It ignores what is not the client's fault,
 // and a locked resource, for which standby instances poll.
-func (c *Conn) Failed(cause error) {
+func (c *Conn) Failed(cause error) { c.failedAs("", cause) }
+
+// failedAs is Failed with the name that a refused login has claimed.
+func (c *Conn) failedAs(login string, cause error) {
 	if c.via == nil || !isClientsFault(cause) {
 		return
 	}
 	now := time.Now()
 	f := Failures{VHost: fmt.Sprintf("%.255s", c.VHost), User: c.UserName(), Host: recent.Host(c.Peer.String()),
 		Name: fmt.Sprintf("%.100s", c.Name), Cause: fmt.Sprintf("%.300v", cause), Count: 1, First: now, Last: now}
+	f.Login = login
+	f.Missing, _ = errors.AsType[cluster.Missing](cause)
+	if e, ok := errors.AsType[*wire.Error](cause); ok {
+		f.Denied = e.Code == wire.AccessRefused || e.Code == wire.NotAllowed
+	}
 	stem := f.Name
 	if i := strings.IndexAny(stem, "#0123456789"); i >= 0 { // libraries number their connections
 		stem = stem[:i]

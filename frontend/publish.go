@@ -258,7 +258,8 @@ func (p *Publisher) accept() error {
 				x = p.vhost.Exchange(r.exchange)
 			}
 			if x == nil {
-				return wire.Errorf(wire.NotFound, "no exchange '%s' in vhost '%s'", r.exchange, p.c.VHost)
+				return wire.Errorf(wire.NotFound, "no exchange '%s' in vhost '%s'", r.exchange, p.c.VHost).
+					Because(cluster.Missing{Name: r.exchange, Exchange: true})
 			}
 		}
 		if x.Internal() {

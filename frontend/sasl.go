@@ -100,7 +100,7 @@ func (c *Conn) refuseLogin(mechanism string, given auth.Credentials, cause error
 		return auth.ErrLoginDelayed
 	}
 	c.stats.loginsRefused.Add(1)
-	c.Failed(ErrLoginRefused)
+	c.failedAs(given.ShownName(), ErrLoginRefused)
 	if c.Log.Warn("login refused", details...); errors.Is(cause, ErrOtherUser) {
 		return cause
 	}

@@ -153,8 +153,10 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(), Standby: n.admin.Standby(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
-	for _, due := range n.broker.WaitingDue {
-		m.Queues.DeadLetters += due
+	for q, st := range n.broker.DelayStores {
+		exchange, _ := q.StoreOf()
+		m.Delaying = append(m.Delaying, metrics.DelayingExchange{VHost: q.VHost, Name: exchange, Messages: st.Held()})
+		m.Queues.DeadLetters += st.DeadLetters
 	}
 	m.SlowResource = n.broker.Cluster().Slowness(n.broker.NodeID()).Resource
 	if u := n.broker.Cluster().Unfit(); u != nil {

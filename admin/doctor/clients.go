@@ -61,12 +61,13 @@ const timeoutsShown = 10 * time.Minute
 func (d *diagnosis) consumerTimeouts() {
 	for _, t := range d.AMQP.TimedOut() {
 		q, ago := d.Broker.State().QueueByID(t.QueueID), time.Since(t.Last)
-		if q == nil || ago > t.Timeout+timeoutsShown || d.settings(q).AckLease > 0 {
+		if q == nil || ago > t.Timeout+timeoutsShown || settingsOf(d.Broker, q).AckLease > 0 {
 			continue
 		}
 		d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: q.Name,
 			Finding:  fmt.Sprintf("the consumer timeout has closed channels that held messages of queue '%s'", q.Name),
 			Evidence: fmt.Sprintf("channels closed: %d, the last %v ago; the timeout was %v", t.Channels, ago.Round(time.Second), t.Timeout),
+			Changes:  d.causes.ofSettings(q.VHost, q.Name, leaseKeys).texts(),
 			Remedy:   "with the policy key ack-lease only the slow message goes back, and workers can ask for more time (docs/leases.md)"})
 	}
 }
@@ -80,6 +81,7 @@ func (d *diagnosis) expiredLeases() {
 		f := &adminv1.Finding{Vhost: c.VHost, Object: c.Queue,
 			Finding:  fmt.Sprintf("the leases of consumer '%s' of queue '%s' expire before it acknowledges", c.Tag, c.Queue),
 			Evidence: fmt.Sprintf("lease: %v, expired and not settled: %d, prefetch: %d, connection '%s'", c.Lease, c.Expired, c.Prefetch, c.Title),
+			Changes:  d.causes.ofSettings(c.VHost, c.Queue, leaseKeys).texts(),
 			Remedy:   "restart the worker if it hangs; otherwise let it extend its leases, or raise ack-lease (docs/leases.md)"}
 		if c.AckTime != nil {
 			f.Evidence = fmt.Sprintf("time to ack: %v, %s", c.AckTime.Round(time.Millisecond), f.Evidence)
@@ -135,6 +137,7 @@ func (d *diagnosis) quotas() {
 			continue
 		}
 		f.Finding = fmt.Sprintf("the publishers of %s '%s' are %s %s", s.Type(), s.Name, state, s.Kind)
+		f.Changes = d.causes.ofLimits(s.User, s.Name).texts()
 		d.found(severity, f)
 	}
 }

@@ -60,6 +60,7 @@ type diagnosis struct {
 	*Node
 	check    string
 	troubled func() []*adminv1.Queue
+	causes   *causeFinder
 	wanted   []string // empty: all
 	list     []*adminv1.Finding
 
@@ -91,8 +92,9 @@ func Checks() (names []string) {
 // Examine runs the wanted checks, or all if none is named. localOnly leaves out the global ones.
 func Examine(n *Node, wanted []string, localOnly bool) (findings []*adminv1.Finding) {
 	troubled := sync.OnceValue(n.findTroubled)
+	finder := newCauseFinder(n.Broker)
 	for _, c := range checks {
-		d := &diagnosis{Node: n, check: c.name, troubled: troubled, wanted: wanted, letterSources: map[string]map[string]string{}}
+		d := &diagnosis{Node: n, check: c.name, troubled: troubled, causes: finder, wanted: wanted, letterSources: map[string]map[string]string{}}
 		// A node that has closed its links itself would take all other nodes for lost.
 		blind := n.Broker.Cluster().Withdrawn() && (c.name == "nodes" || c.name == "quorum_majority" || c.name == "missing_copies")
 		moot := !n.Broker.State().Serves() && slices.Contains(servingChecks, c.name)
@@ -125,7 +127,7 @@ var checks = []struct {
 	{"blocked_groups", false, (*diagnosis).blockedGroups, "a message group that is stuck, too busy for one consumer, or holds up other groups"},
 	{"consumer_timeouts", false, (*diagnosis).consumerTimeouts, "channels that the consumer timeout has closed lately"},
 	{"expired_leases", false, (*diagnosis).expiredLeases, "a consumer that takes longer than its lease"},
-	{"looping_messages", false, (*diagnosis).loops, "a message that is requeued again and again"},
+	{"looping_messages", false, (*diagnosis).loops, "a message that is requeued again and again, or keeps returning through a retry queue"},
 	{"missing_dead_letter_exchange", true, (*diagnosis).deadLetters, "a queue whose dead-letter exchange does not exist"},
 	{"connection_churn", false, (*diagnosis).churn, "clients that keep opening and closing connections"},
 	{"leaked_channels", false, (*diagnosis).leakedChannels, "a connection with 200 unused channels, or near its limit"},

@@ -44,7 +44,7 @@ var verdicts = map[string]verdict{
 // page agree.
 func (d *diagnosis) flows() {
 	for _, q := range d.troubled() {
-		why := Why(q, false)
+		why := whyOfFlow(q, false)
 		v, severity, ready := verdicts[why], warning, q.GetMessagesReady()
 		if v.check != d.check {
 			continue
@@ -61,7 +61,8 @@ func (d *diagnosis) flows() {
 			v.remedy = d.sparingLetters(q.GetVhost(), q.GetName(), v.remedy)
 		}
 		d.found(severity, &adminv1.Finding{Vhost: q.GetVhost(), Object: q.GetName(),
-			Finding: fmt.Sprintf(v.finding, q.GetName()), Evidence: evidence(q), Remedy: v.remedy})
+			Finding: fmt.Sprintf(v.finding, q.GetName()), Evidence: evidence(q), Remedy: v.remedy,
+			Changes: d.causes.ofQueue(q, why, true).texts()})
 	}
 }
 
@@ -72,17 +73,20 @@ func (d *diagnosis) waitingLetters() {
 	if len(d.Broker.Cluster().TightDisks()) == 0 {
 		return
 	}
-	for q, n := range d.Broker.WaitingDue {
+	for q, st := range d.Broker.DelayStores {
+		if st.DeadLetters == 0 {
+			continue
+		}
 		exchange, _ := q.StoreOf()
 		d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: exchange, Finding: fmt.Sprintf("the due messages of exchange '%s' wait for disk space", exchange),
-			Evidence: fmt.Sprintf("%d messages", n), Remedy: "free disk space, or consume the queues that are to get them"})
+			Evidence: fmt.Sprintf("%d messages", st.DeadLetters), Remedy: "free disk space, or consume the queues that are to get them"})
 	}
 }
 
 // findTroubled returns the led queues that need attention.
 func (n *Node) findTroubled() (list []*adminv1.Queue) {
 	for q := range n.Queues {
-		if NeedsAttention(q, Why(q, false)) {
+		if NeedsAttention(q, whyOfFlow(q, false)) {
 			list = append(list, q)
 		}
 	}

@@ -116,7 +116,11 @@ func (d *diagnosis) stuckLinks() {
 		if l.Backlog > 0 {
 			evidence += fmt.Sprintf("; %d messages wait", l.Backlog)
 		}
-		d.found(warning, &adminv1.Finding{Vhost: l.Vhost, Object: l.Name,
+		changed := d.causes.ofParameter(l.Vhost, "shovel", l.Name)
+		if l.Upstream != "" {
+			changed = d.causes.ofParameter(l.Vhost, "federation-upstream", l.Upstream)
+		}
+		d.found(warning, &adminv1.Finding{Vhost: l.Vhost, Object: l.Name, Changes: changed.texts(),
 			Finding: what + " moves no messages", Evidence: evidence, Remedy: l.Remedy})
 	}
 	for q := range d.Broker.State().QueuesIn(link.ParkingVHost) {

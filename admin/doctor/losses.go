@@ -42,7 +42,7 @@ func (d *diagnosis) lostMessages() {
 		if l.GetStatus() != losses.Unexpected.String() || strayed(l) {
 			continue
 		}
-		d.found(severity, &adminv1.Finding{Vhost: l.GetVhost(), Object: l.GetName(),
+		d.found(severity, &adminv1.Finding{Vhost: l.GetVhost(), Object: l.GetName(), Changes: d.causes.ofLoss(l).texts(),
 			Finding:  fmt.Sprintf("%s '%s' has lost messages: %s", l.GetKind(), l.GetName(), l.GetReason()),
 			Evidence: fmt.Sprintf("%d in the last %.0f minutes%s", l.GetMessages(), LossWindow.Minutes(), lossDetails(l)),
 			Remedy: cmp.Or(lossRemedies[l.GetReason()], "add consumers, raise the limit, or give the queue a dead-letter exchange") +

@@ -7,14 +7,15 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (d *diagnosis) settings(q *meta.Queue) policy.Settings {
+func settingsOf(b *cluster.Broker, q *meta.Queue) policy.Settings {
 	args, _ := wire.ParseTable(q.Arguments) // the declaration has checked them
-	set, _ := policy.QueueSettings(args, d.Broker.Policies(q.VHost).ForQueue(q.Name, q.Type))
+	set, _ := policy.QueueSettings(args, b.Policies(q.VHost).ForQueue(q.Name, q.Type))
 	return set
 }
 
@@ -29,7 +30,7 @@ func (d *diagnosis) queueLimits() {
 		if st.Ready < unboundedOver {
 			continue
 		}
-		set := d.settings(q)
+		set := settingsOf(d.Broker, q)
 		if stats, _ := d.Broker.QueueStats(q.ID); limits(&set) || stats.Waits.Delays {
 			continue
 		}
@@ -38,6 +39,7 @@ func (d *diagnosis) queueLimits() {
 			Finding:  fmt.Sprintf("queue '%s' has a backlog and no limit", q.Name),
 			Evidence: fmt.Sprintf("%d ready messages, no max-length, max-length-bytes, message-ttl or expires", st.Ready),
 			Remedy:   d.sparingLetters(q.VHost, q.Name, "set a limit by a policy (brokerctl policies set), with a dead-letter exchange if nothing may be lost"),
+			Changes:  d.causes.ofSettings(q.VHost, q.Name, boundKeys).texts(),
 		})
 	}
 }
@@ -62,7 +64,7 @@ func (d *diagnosis) deadLetters() {
 		if len(q.Arguments) == 0 && d.Broker.Policies(q.VHost) == nil {
 			continue
 		}
-		set := d.settings(q)
+		set := settingsOf(d.Broker, q)
 		x := set.DeadLetterExchange
 		if x == nil || *x == "" || s.Exchange(q.VHost, *x) != nil {
 			continue
@@ -72,6 +74,7 @@ func (d *diagnosis) deadLetters() {
 			Finding:  fmt.Sprintf("the dead-letter exchange of queue '%s' does not exist, so its dead letters are lost", q.Name),
 			Evidence: fmt.Sprintf("dead-letter-exchange is '%s'", *x),
 			Remedy:   "declare the exchange and bind a queue to it, or correct the argument or policy",
+			Changes:  append(d.causes.ofSettings(q.VHost, q.Name, letterKeys), d.causes.ofRoute(q.VHost, *x, nil)...).texts(),
 		})
 	}
 }
@@ -158,25 +161,5 @@ func (d *diagnosis) backlogs(yield func(*meta.Queue, queue.Status) bool) {
 		if !q.IsStream() && !yield(q, st) {
 			return
 		}
-	}
-}
-
-// loops names, for each queue, a message that consumers have requeued more often than the default
-// delivery limit allows.
-func (d *diagnosis) loops() {
-	for q, m := range d.Broker.LoopingMessages(policy.DefaultDeliveryLimit) {
-		name := fmt.Sprintf("the message at offset %d", m.Offset)
-		if p, err := wire.ParseProperties(m.Record.Properties); err == nil {
-			name += fmt.Sprintf(" with routing key %q", m.Record.RoutingKey)
-			if p.MessageID != "" {
-				name += fmt.Sprintf(" and message_id %q", p.MessageID)
-			}
-		}
-		d.found(warning, &adminv1.Finding{
-			Vhost: q.VHost, Object: q.Name,
-			Finding:  fmt.Sprintf("a message of queue '%s' loops: consumers requeue it again and again", q.Name),
-			Evidence: fmt.Sprintf("%s was requeued %d times", name, m.Failures),
-			Remedy:   "reject it without requeue, or set delivery-limit and dead-letter-exchange by a policy (brokerctl policies set)",
-		})
 	}
 }

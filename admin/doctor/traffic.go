@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -15,7 +16,7 @@ const namedExchanges = 5 // in one finding
 
 // unroutable finds vhosts in which clients of this node have lately published messages to no queue.
 func (d *diagnosis) unroutable() {
-	strays := d.latestStrays()
+	strays, causes := d.latestStrays(), d.strayCauses()
 	for vhost, t := range d.Traffic() {
 		then := countsAt(d.Meter.VHostHistory(vhost), time.Now().Add(-LossWindow))
 		dropped := t.Counts[msgstat.Dropped] - min(t.Counts[msgstat.Dropped], then.GetDropped())
@@ -27,12 +28,27 @@ func (d *diagnosis) unroutable() {
 		if l := strays[vhost]; l != nil {
 			severity, latest = warning, fmt.Sprintf("; the latest in '%s'%s", l.GetName(), lossDetails(l))
 		}
-		d.found(severity, &adminv1.Finding{Vhost: vhost,
+		remedy := "correct the routing key or the bindings (brokerctl route explain), or give the exchange an alternate exchange"
+		if dropped > 0 {
+			remedy += "; undo cannot restore dropped messages, so publish them again"
+		}
+		d.found(severity, &adminv1.Finding{Vhost: vhost, Changes: causes[vhost].texts(),
 			Finding: "messages are published that reach no queue",
 			Evidence: fmt.Sprintf("%d dropped and %d returned to their publishers in the last %.0f minutes%s",
 				dropped, returned, LossWindow.Minutes(), d.leakingExchanges(vhost)+latest),
-			Remedy: "correct the routing key or the bindings (brokerctl route explain), or give the exchange an alternate exchange"})
+			Remedy: remedy})
 	}
+}
+
+// strayCauses returns, by vhost, the changes for which this node has dropped or returned messages.
+func (d *diagnosis) strayCauses() map[string]causeList {
+	found := map[string]causeList{}
+	for _, l := range d.Losses(true) {
+		if l.GetReason() == losses.Returned || (strayed(l) && l.GetStatus() == losses.Unexpected.String()) {
+			found[l.GetVhost()] = append(found[l.GetVhost()], d.causes.ofLoss(l)...)
+		}
+	}
+	return found
 }
 
 // countsAt returns what was counted until a time, nil if the history begins later.

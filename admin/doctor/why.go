@@ -20,6 +20,7 @@ const (
 	whySlow      = "too_slow"         // more comes than consumers manage
 	whyFull      = "full"             // messages expire or are dropped before consumers get them
 
+	whyRetryLoop   = "retry_loop"        // a message keeps failing, and returns through a retry queue
 	whyPaused      = "paused"            // by an operator
 	whyRate        = "rate_limited"      // by max-delivery-rate
 	whyLeases      = "leases_expire"     // consumers take longer than their leases
@@ -47,11 +48,20 @@ func TrendOf(q *adminv1.Queue) *adminv1.QueueTrend {
 // NeedsAttention reports whether a running queue with this diagnosis is in trouble.
 func NeedsAttention(q *adminv1.Queue, why string) bool {
 	_, bad := verdicts[why]
-	return bad && (why != whyUnused || q.GetMessagesReady() > 0) || why == whyLeases
+	return (bad && (why != whyUnused || q.GetMessagesReady() > 0)) || why == whyLeases || why == whyRetryLoop
 }
 
 // Why diagnoses a queue. losesLeases says that one of its consumers does, on whichever node.
 func Why(q *adminv1.Queue, losesLeases bool) string {
+	why := whyOfFlow(q, losesLeases)
+	if q.GetWaits().GetRetryLoop() && (why == whyRejected || (why != WhyDown && !NeedsAttention(q, why))) {
+		return whyRetryLoop
+	}
+	return why
+}
+
+// whyOfFlow is Why by the queue's figures alone, without regard to single messages.
+func whyOfFlow(q *adminv1.Queue, losesLeases bool) string {
 	t, w := TrendOf(q), q.GetWaits()
 	stands, busy := taken(t) == 0, saturated(t, q.GetMessagesReady())
 	short := shortfall(t, q.GetMessagesReady(), q.GetMessagesUnacknowledged())

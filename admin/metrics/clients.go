@@ -75,6 +75,7 @@ func (v *view) writeClients() (leftOut int) {
 			}
 		}
 	})
+	leftOut += v.writeDelaying()
 	leftOut += writeTable(v, perConnection, func(add func(frontend.ConnectionStatus, ...string)) {
 		for _, open := range source.OpenConnections(match) {
 			c := open.Status()

@@ -101,6 +101,7 @@ func families(s *Snapshot) []family {
 			float64(s.Queues.Delayed)},
 		{"brokerd_queue_messages_dlx", "", nil, gauge, "Dead letters that wait for the queues that are to get them.",
 			float64(s.Queues.DeadLetters)},
+		{"brokerd_exchange_messages_delayed", "", nil, gauge, delayedHelp, sumDelayed(s.Delaying)},
 
 		{"brokerd_upgrade_unfinished", "", nil, gauge, "Whether the cluster keeps the behaviour of an earlier release.", truth(s.UpgradeUnfinished)},
 		{"brokerd_cluster_vhosts", "", nil, gauge, "Virtual hosts of the cluster.", float64(s.VHosts)},

@@ -73,7 +73,7 @@ func TestManualListsObjectMetrics(t *testing.T) {
 	table := "| metric | of each | family | meaning |\n| --- | --- | --- | --- |\n" +
 		rowsOf("queue", p, queueWaits, perQueue, queuePublishes, contentGauges) + rowsOf("replica", p, queueInfo) + rowsOf("replica", p, perMember) +
 		rowsOf("consumer", p, perConsumer) + rowsOf("stream", p, perStream) + rowsOf("stored offset", p, perStoredOffset) +
-		rowsOf("exchange", p, perExchange) + rowsOf("queue and exchange", p, perQueueAndExchange) +
+		rowsOf("exchange", p, perExchange) + rowsOf("exchange", p, perDelayingExchange) + rowsOf("queue and exchange", p, perQueueAndExchange) +
 		rowsOf("connection", p, perConnection) + rowsOf("channel", p, channelGauges) + rowsOf("channel", p, channelPublishes, channelDeliveries) +
 		rowsOf("virtual host", p+"cluster_", perVHost) + rowsOf("exchange", p+"cluster_", perDeclaredExchange)
 	for _, family := range slices.Sorted(maps.Keys(nodeFamilies)) {

@@ -79,6 +79,7 @@ type Snapshot struct {
 	MQTT      cluster.MQTTStats
 	Store     store.Stats
 	Queues    Totals
+	Delaying  []DelayingExchange
 	Objects   Objects
 	Metadata  replica.Standing // of this node in the metadata group
 

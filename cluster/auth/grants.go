@@ -149,6 +149,12 @@ func newPattern(expr string) pattern {
 	return pattern{expr: re}
 }
 
+// Matcher returns the test of names that a permission's expression stands for.
+func Matcher(expr string) func(name string) bool {
+	p := newPattern(expr)
+	return p.match
+}
+
 func (p *pattern) match(name string) bool {
 	return p.everything || p.expr != nil && p.expr.MatchString(name)
 }

@@ -80,6 +80,29 @@ func Of(s *meta.State, vhost string) *Set {
 	return Compile(s.PoliciesIn(vhost), v == nil || v.MergesPolicies())
 }
 
+// Before returns the Set as it was before some steps, which are latest first. s may be nil.
+func (s *Set) Before(steps []Step) *Set {
+	former := map[policyID]*meta.Policy{}
+	for _, step := range steps {
+		former[idOf(cmp.Or(step.After, step.Before))] = step.Before
+	}
+	s = cmp.Or(s, new(Set))
+	was := &Set{merge: s.merge, rules: s.rules}
+	for _, c := range slices.Concat(s.users.list, s.operators.list) {
+		if _, changed := former[policyID{c.name, c.operator}]; !changed {
+			was.add(c)
+		}
+	}
+	for _, p := range former {
+		if p != nil {
+			c, _ := compile(p)
+			was.add(c)
+		}
+	}
+	was.index()
+	return was
+}
+
 // add puts a policy into a Set that is being made; index completes that.
 func (s *Set) add(c *compiled) {
 	switch {

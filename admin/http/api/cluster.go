@@ -104,7 +104,8 @@ func diagnose(c *call) (any, error) {
 	findings := make([]*object, len(r.GetFindings()))
 	for i, f := range r.GetFindings() {
 		findings[i] = obj("check", f.GetCheck(), "severity", strings.ToLower(strings.TrimPrefix(f.GetSeverity().String(), "SEVERITY_")),
-			"finding", f.GetFinding(), "evidence", f.GetEvidence(), "remedy", f.GetRemedy(), "node", f.GetNode(), "vhost", f.GetVhost(), "object", f.GetObject())
+			"finding", f.GetFinding(), "evidence", f.GetEvidence(), "remedy", f.GetRemedy(), "node", f.GetNode(), "vhost", f.GetVhost(), "object", f.GetObject(),
+			"changes", append([]string{}, f.GetChanges()...))
 	}
 	return obj("findings", findings, "total_count", r.GetTotalSize(), "checks", r.GetChecks(), "unreachable_nodes", r.GetUnreachableNodes()), nil
 }

@@ -67,8 +67,9 @@ var exchangeStats = []msgstat.Counter{
 // exchangeTraffic returns the exchanges with traffic, by vhost and name.
 func (c *call) exchangeTraffic() (map[[2]string]*adminv1.Exchange, error) {
 	all := make(map[[2]string]*adminv1.Exchange)
-	if wanted := c.query.Get("columns") + c.query.Get("sort"); c.query.Get("disable_stats") == "true" ||
-		c.query.Has("columns") && !strings.Contains(wanted, "message_stats") {
+	wanted := c.query.Get("columns") + c.query.Get("sort")
+	counts := strings.Contains(wanted, "message_stats") || strings.Contains(wanted, "messages_delayed")
+	if c.query.Get("disable_stats") == "true" || (c.query.Has("columns") && !counts) {
 		return all, nil
 	}
 	exchanges, err := paging.All(c.ctx(), adminv1.NewExchangeServiceClient(c.viewer()).ListExchanges,
@@ -113,6 +114,9 @@ func (c *call) showExchange(x *meta.Exchange, n *adminv1.Exchange, h histories, 
 		stats := newObject(only.of("message_stats"), 4)
 		c.addAll(stats, traffic{n: n.GetMessages(), rates: n.GetRates(), history: h}, exchangeStats)
 		o.add("message_stats", stats)
+	}
+	if n != nil && n.MessagesDelayed != nil {
+		o.add("messages_delayed", n.GetMessagesDelayed())
 	}
 	o.add("name", x.Name)
 	if x.Name != "" && o.only.has("policy") {

@@ -63,6 +63,10 @@ func auditTrail(c *call) (any, error) {
 		entries[i] = obj("time", e.GetTime().AsTime().UnixMilli(), "kind", e.GetKind(), "action", e.GetAction(), "vhost", e.GetVhost(),
 			"object", e.GetObject(), "user", e.GetUser(), "address", e.GetAddress(), "protocol", e.GetProtocol(), "node", e.GetNode(),
 			"detail", e.GetDetail(), "error", e.GetError())
+		if e.Messages != nil {
+			entries[i].add("messages", e.GetMessages())
+			entries[i].add("uncounted", e.GetUncounted())
+		}
 	}
 	return obj("entries", entries, "gaps", showRecordGaps(r.GetGaps()), "truncated", r.GetTruncated(), "enabled", r.GetEnabled()), nil
 }

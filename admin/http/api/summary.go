@@ -3,6 +3,7 @@ package api
 import (
 	"strings"
 
+	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/cluster/auth"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -13,7 +14,11 @@ func summarizeQueue(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := showAttention(r.GetQueue(), c.diagnoser(c.params["vhost"], c.params["name"])(r.GetQueue()))
+	why := c.diagnoser(c.params["vhost"], c.params["name"])(r.GetQueue())
+	o := showAttention(r.GetQueue(), why)
+	if changes := doctor.Changes(c.api.Broker, r.GetQueue(), why, c.isMonitor()); changes != nil {
+		o.add("changes", changes)
+	}
 	inForce, err := adminv1.NewPolicyServiceClient(c.admin).GetEffectiveSettings(c.ctx(), &adminv1.GetEffectiveSettingsRequest{Vhost: c.params["vhost"],
 		Target: &adminv1.GetEffectiveSettingsRequest_Queue{Queue: c.params["name"]}})
 	if err != nil {

@@ -7,6 +7,8 @@ type Actor struct {
 	User, Address, Protocol string
 	// Request, for a call of the admin API, returns the entry that the call itself will leave.
 	Request func() Entry
+	// Removed, for such a call, collects the Entry.Removed of that entry.
+	Removed *Tally
 }
 
 type actorKey struct{}

@@ -9,7 +9,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -44,6 +43,7 @@ type Entry struct {
 	VHost, Object           string `json:",omitempty"`
 	User, Address, Protocol string `json:",omitempty"`
 	Detail, Error           string `json:",omitempty"`
+	Removed                 *Count `json:",omitempty"` // nil unless the action is one that removes messages
 	// Idle marks a request without an effect, which must not push out even its own user's changes.
 	Idle bool `json:"-"`
 }
@@ -167,12 +167,4 @@ func (t *Trail) Find(ctx context.Context, q Query) (Result, error) {
 	}
 	r.keep(q.Limit)
 	return r, nil
-}
-
-// Messages returns the Entry.Detail for a number of messages that were removed.
-func Messages(n int) string {
-	if n == 1 {
-		return "1 message"
-	}
-	return strconv.Itoa(n) + " messages"
 }

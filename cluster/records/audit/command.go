@@ -80,10 +80,12 @@ func describeTopology(before *meta.State, c meta.Command, created bool) Entry {
 // maxQueuesOf bounds QueuesOf, whose entries must all fit the buffer of a Trail at once.
 const maxQueuesOf = 1000
 
-// QueuesOf returns entries for the durable queues that are deleted with a vhost.
-func QueuesOf(before *meta.State, vhost string) (list []Entry) {
+// QueuesOf returns entries for the durable queues that are deleted with a vhost. held has their
+// messages by queue ID.
+func QueuesOf(before *meta.State, vhost string, held map[uint64]*Count) (list []Entry) {
 	for q := range before.QueuesIn(vhost) {
 		if e := ofQueue(Delete, "DeleteQueue", q, "with its virtual host"); e.Kind == Delete && len(list) < maxQueuesOf {
+			e.Removed = held[q.ID]
 			list = append(list, e)
 		}
 	}

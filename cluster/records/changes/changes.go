@@ -1,0 +1,193 @@
+package changes
+
+import (
+	"bytes"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// Kind is a class of changes. Each has its own room in each vhost, so that a flood pushes out only
+// its like.
+type Kind uint8
+
+// The kinds, with the entities of their changes.
+const (
+	Unbound    Kind = iota // a deleted Binding, without its arguments
+	Deleted                // a deleted Queue or Exchange, with only its name
+	Policies               // a Policy
+	Rights                 // a Permission or TopicPermission
+	Logins                 // a User, with only its name, who was deleted or has a new password; in no vhost
+	Parameters             // a Parameter, without its value
+)
+
+const (
+	maxAge = 24 * time.Hour
+	// A lane holds up to perLane changes. Beyond inAll, the longest lane loses its oldest.
+	perLane, inAll = 64, 4096
+	// maxText is the size in bytes beyond which a policy or permission is not remembered.
+	maxText = 2 << 10
+)
+
+// Change is a change of one entity. Its Actor is not set.
+type Change struct {
+	meta.Change
+	Time time.Time // when this node applied it
+}
+
+type lane struct {
+	vhost string
+	kind  Kind
+}
+
+// Log holds the changes. The zero value is empty.
+type Log struct {
+	mu    sync.Mutex
+	lanes map[lane][]Change // oldest first
+	total int
+}
+
+// Follow takes the changes that one command has made to the state before.
+func (l *Log) Follow(before *meta.State, list []meta.Change) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range list {
+		if at, kept, ok := essence(before, c); ok {
+			l.add(at, Change{kept, time.Now()})
+		}
+	}
+	for _, c := range list {
+		if v, ok := c.Before.(*meta.VHost); ok && c.Deleted() { // its name may pass to another tenant
+			for kind := range Parameters + 1 {
+				at := lane{v.Name, kind}
+				l.drop(at, len(l.lanes[at]))
+			}
+		}
+	}
+}
+
+// Reset forgets everything. A node that gets a snapshot cannot tell which vhosts are still the same.
+func (l *Log) Reset() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lanes, l.total = nil, 0
+}
+
+// Recent returns the changes of the last day, latest first.
+func (l *Log) Recent(vhost string, kind Kind) (list []Change) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range slices.Backward(l.lanes[lane{vhost, kind}]) {
+		if time.Since(c.Time) < maxAge {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+func (l *Log) add(at lane, c Change) {
+	switch {
+	case l.lanes == nil:
+		l.lanes = map[lane][]Change{}
+	case len(l.lanes[at]) == perLane:
+		l.drop(at, 1)
+	case l.total == inAll:
+		l.drop(l.longest(), 1)
+	}
+	l.lanes[at] = append(l.lanes[at], c)
+	l.total++
+}
+
+// longest returns the longest lane, and of several the one with the oldest change.
+func (l *Log) longest() (found lane) {
+	var most []Change
+	for at, list := range l.lanes {
+		if len(list) > len(most) || (len(list) == len(most) && list[0].Time.Before(most[0].Time)) {
+			found, most = at, list
+		}
+	}
+	return found
+}
+
+// drop forgets the n oldest changes of a lane.
+func (l *Log) drop(at lane, n int) {
+	l.total -= n
+	if n == len(l.lanes[at]) {
+		delete(l.lanes, at)
+	} else {
+		l.lanes[at] = slices.Delete(l.lanes[at], 0, n)
+	}
+}
+
+// essence returns what is worth keeping of c, without secrets and of a bounded size.
+func essence(before *meta.State, c meta.Change) (_ lane, kept meta.Change, ok bool) {
+	c.Actor = ""
+	switch e := c.Entity().(type) {
+	case *meta.Binding:
+		if c.Deleted() && (e.DestinationKind == meta.ToExchange || shared(before.Queue(e.VHost, e.Destination))) {
+			bare := *e
+			bare.Arguments = nil
+			return lane{e.VHost, Unbound}, as(c, &bare), true
+		}
+	case *meta.Queue:
+		if c.Deleted() && shared(e) {
+			return lane{e.VHost, Deleted}, as(c, &meta.Queue{Name: e.Name}), true
+		}
+	case *meta.Exchange:
+		if c.Deleted() {
+			return lane{e.VHost, Deleted}, as(c, &meta.Exchange{Name: e.Name}), true
+		}
+	case *meta.Policy:
+		return lane{e.VHost, Policies}, c, fits(c)
+	case *meta.Permission:
+		return lane{e.VHost, Rights}, c, !c.Created() && fits(c)
+	case *meta.TopicPermission: // without one, all is allowed
+		return lane{e.VHost, Rights}, c, !c.Deleted() && fits(c)
+	case *meta.User:
+		old, existed := c.Before.(*meta.User)
+		if c.Deleted() || (existed && !bytes.Equal(old.PasswordHash, e.PasswordHash)) {
+			return lane{"", Logins}, as(c, &meta.User{Name: e.Name}), true
+		}
+	case *meta.Parameter:
+		if old, existed := c.Before.(*meta.Parameter); !existed || c.Deleted() || !bytes.Equal(old.Value, e.Value) {
+			return lane{e.VHost, Parameters}, as(c, &meta.Parameter{Component: e.Component, Name: e.Name}), !e.Hidden()
+		}
+	}
+	return lane{}, c, false
+}
+
+// shared reports whether more than one client may rely on q, which may be nil.
+func shared(q *meta.Queue) bool {
+	return q != nil && !q.Exclusive && !q.Hidden() && q.Role() == meta.RoleOrdinary
+}
+
+// as returns c with e in place of its entities.
+func as(c meta.Change, e meta.Entity) meta.Change {
+	if c.Before != nil {
+		c.Before = e
+	}
+	if c.After != nil {
+		c.After = e
+	}
+	return c
+}
+
+// fits reports whether a policy or permission has really changed, and is small enough.
+func fits(c meta.Change) bool {
+	return max(textSize(c.Before), textSize(c.After)) <= maxText && !reflect.DeepEqual(c.Before, c.After)
+}
+
+func textSize(e meta.Entity) int {
+	switch e := e.(type) {
+	case *meta.Policy:
+		return len(e.Name) + len(e.Pattern) + len(e.Definition)
+	case *meta.Permission:
+		return len(e.Configure) + len(e.Write) + len(e.Read)
+	case *meta.TopicPermission:
+		return len(e.Write) + len(e.Read)
+	}
+	return 0
+}
