@@ -111,6 +111,9 @@ func (rs *Records) countCascade(c meta.Command) doomed {
 // has all of them.
 func (rs *Records) prepareDelete(ctx context.Context, q *meta.Queue, h queue.Handle, ifUnused, ifEmpty bool) (ready int, held *audit.Count, err error) {
 	local := rs.engines.get(q.ID)
+	if q.IsStream() {
+		local = nil // its counters may lag behind its confirms
+	}
 	asks := local == nil && (q.Durable || audit.ActorOf(ctx).Request != nil) // only those leave an entry
 	// The count is exact while the queue is paused. But one that has met a condition answers no more.
 	if asks && (ifUnused || ifEmpty) {
