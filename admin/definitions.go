@@ -28,10 +28,19 @@ func (svc *definitionService) ExportDefinitions(_ context.Context, r *adminv1.Ex
 	}
 	d := definitions.Export(s, r.GetVhost())
 	d.OmitStaticShovels(s)
+	translation := definitions.Target{TypeHere: svc.broker.QueueTypeIn}.Translate(d)
+	lacks := translation.Refusals()
+	if r.GetForRabbitmq() {
+		d, lacks = translation.Definitions, definitions.Outcomes(translation.Lacks)
+	}
+	warnings := appendProblems(nil, d.Warnings)
+	for _, lack := range lacks {
+		warnings = append(warnings, text(lack))
+	}
 	if r.GetAllFields() {
 		d.WriteAllFields(svc.broker.ClusterName())
 	}
-	return &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil), Warnings: appendProblems(nil, d.Warnings)}, nil
+	return &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil), Warnings: warnings, ForRabbitmq: r.GetForRabbitmq()}, nil
 }
 
 // plan parses a file and compares it with the cluster. skip leaves out invalid entries.

@@ -18,6 +18,8 @@
 // a number with a decimal point or an exponent is a double, and null is void. An export warns about
 // values that JSON cannot represent, such as NaN or invalid UTF-8.
 //
+// A [Target] translates an export into what a RabbitMQ takes, and says what becomes of the rest.
+//
 // Only Apply starts goroutines, and it waits for them. Definitions and plans are immutable and safe
 // for concurrent use.
 package definitions

@@ -144,6 +144,7 @@ type user struct {
 	password       string         // plain text from a hand-written file, or empty
 	limits         cluster.Limits // nil if the file omits them
 	negativeLimits bool           // see comparedLimits
+	withheld       bool           // a translation has removed the password
 }
 
 func (u *user) kind() Kind    { return Users }

@@ -17,7 +17,8 @@
 // operator policy and argument follows RabbitMQ key by key, except that overflow has one rule for
 // all queue types.
 //
-// For a migration, [RabbitMQ] resolves settings as that broker does, and [InForce] compares them.
+// For a migration, [RabbitMQ] resolves settings as that broker does, and [InForce] compares them. It
+// also knows which keys and arguments that broker lacks.
 //
 // The package does no I/O and starts no goroutines. A Set is immutable and safe for concurrent use.
 package policy

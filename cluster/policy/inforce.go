@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -110,5 +111,27 @@ func (f InForce) Differences(other InForce) (keys []string) {
 		}
 	}
 	slices.Sort(keys)
+	return keys
+}
+
+// Harsher returns the keys by which a queue with f may discard a message that one with other keeps.
+func (f InForce) Harsher(other InForce) (keys []string) {
+	bound := func(v any) int64 {
+		switch v := v.(type) {
+		case int64:
+			return v
+		case string:
+			ms, _ := ParseAge(v)
+			return ms
+		}
+		return math.MaxInt64
+	}
+	for _, key := range f.Differences(other) {
+		tighter := slices.Contains(discarding, key) && bound(f[key]) < bound(other[key])
+		unguarded := (key == "dead-letter-exchange" || key == "overflow") && f[key] == nil
+		if tighter || unguarded {
+			keys = append(keys, key)
+		}
+	}
 	return keys
 }

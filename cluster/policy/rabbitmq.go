@@ -9,14 +9,16 @@ import (
 	"github.com/brokerd/brokerd/internal/release"
 )
 
-// RabbitMQ is a server from which queues are migrated. Its API reports policies and arguments, but
+// RabbitMQ is a server from or to which queues are migrated. Its API reports policies and arguments, but
 // not their result, so its methods hold the rules that differ from those of this package.
 type RabbitMQ struct {
-	Version      string // an unknown one counts as 4.2
-	Deduplicates bool   // it has the plugin rabbitmq_message_deduplication
+	Version      string   // an unknown one counts as 4.2
+	Deduplicates bool     // it has the plugin rabbitmq_message_deduplication
+	Plugins      []string // the enabled ones; nil if they are unknown
 }
 
-func (r RabbitMQ) before(major, minor int) bool {
+// Before reports whether r is older than a release.
+func (r RabbitMQ) Before(major, minor int) bool {
 	a, b := release.Series(cmp.Or(r.Version, "4.2"))
 	return a < major || (a == major && b < minor)
 }
@@ -30,7 +32,7 @@ func (r RabbitMQ) Resolve(args wire.Table, e Effective) (Settings, InForce) {
 		k.rule = r.ruleOf(&k, rest.on)
 		v, from, found := k.winner(args, &e, rest.on)
 		switch {
-		case !found && k.name == "delivery-limit" && r.before(4, 0):
+		case !found && k.name == "delivery-limit" && r.Before(4, 0):
 			winners = winners.Set(k.argument, wire.Int64(None))
 		case !found || r.ignores(&k, v, rest.on):
 		case from.Source == Argument:
@@ -49,7 +51,7 @@ func (r RabbitMQ) ruleOf(k *key, on target) rule {
 	switch {
 	case k.name == "overflow" && on == classic:
 		return argumentFirst
-	case k.name == "overflow", k.name == "expires" && on == quorum && r.before(4, 0):
+	case k.name == "overflow", k.name == "expires" && on == quorum && r.Before(4, 0):
 		return policyFirst
 	}
 	return k.rule
@@ -68,22 +70,22 @@ func (r RabbitMQ) ignores(k *key, v value, on target) bool {
 	case "x-overflow":
 		return on == quorum && v.text == "reject-publish-dlx"
 	case "x-consumer-timeout":
-		return r.before(3, 12)
+		return r.Before(3, 12)
 	case "x-consumer-disconnected-timeout", "x-delayed-retry-type", "x-delayed-retry-min", "x-delayed-retry-max":
-		return on != quorum || r.before(4, 3)
+		return on != quorum || r.Before(4, 3)
 	}
 	return false
 }
 
-// Choose returns the name of the policy or operator policy of s that r applies to a queue, or "". It
+// Choose returns the name of the policy or operator policy of s that r applies to an object, or "". It
 // serves where r reports no choice, or only an earlier one, which then decides a tie.
-func (r RabbitMQ) Choose(s *Set, operator bool, queue, queueType, earlier string) string {
-	policies, on := &s.users, targetOf(queueType)
+func (r RabbitMQ) Choose(s *Set, operator bool, name, kind, earlier string) string {
+	policies, on := &s.users, targetOfKind(kind)
 	if operator {
 		policies = &s.operators
 	}
 	var best *compiled
-	for _, p := range policies.match(nil, on, queue) {
+	for _, p := range policies.match(nil, on, name) {
 		switch {
 		case slices.ContainsFunc(p.settings, func(s setting) bool { return r.skips(keys[s.key].name, on) }):
 		case best == nil, p.name == earlier && p.priority == best.priority:
@@ -98,7 +100,7 @@ func (r RabbitMQ) Choose(s *Set, operator bool, queue, queueType, earlier string
 
 // skips reports whether a key keeps r from applying a policy to a type of queue.
 func (r RabbitMQ) skips(key string, on target) bool {
-	if on == classic && r.before(3, 11) {
+	if on == classic && r.Before(3, 11) {
 		switch key {
 		case "max-in-memory-length", "max-in-memory-bytes":
 			return false

@@ -661,7 +661,7 @@
       rabbitmq: 'the sharding plugin declares queues for them'
       brokerd: 'stored with a warning; declare and bind those queues yourself'
     - subject: policy key `queue-type`
-      rabbitmq: refused as unknown, so remove such policies before importing there
+      rabbitmq: refused as unknown, so export with `--for rabbitmq`
       brokerd: applied
       matches:
         - '^row policy key queue-type: 400 => 201$'

@@ -27,7 +27,7 @@ func getDefinitions(c *call) (any, error) {
 		return nil, bad("vhost_not_found")
 	}
 	r, err := adminv1.NewDefinitionServiceClient(c.admin).ExportDefinitions(c.ctx(), &adminv1.ExportDefinitionsRequest{
-		Vhost: vhost, AllFields: c.likeRabbitMQ()})
+		Vhost: vhost, AllFields: c.likeRabbitMQ(), ForRabbitmq: c.query.Get("for") == "rabbitmq"})
 	if err != nil {
 		return nil, err
 	}

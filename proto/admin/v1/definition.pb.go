@@ -288,7 +288,9 @@ type ExportDefinitionsRequest struct {
 	// Only this virtual host; empty means everything.
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Also write the fields that RabbitMQ's HTTP API always has, even where they are empty.
-	AllFields     bool `protobuf:"varint,10,opt,name=all_fields,json=allFields,proto3" json:"all_fields,omitempty"`
+	AllFields bool `protobuf:"varint,10,opt,name=all_fields,json=allFields,proto3" json:"all_fields,omitempty"`
+	// Translate or leave out what RabbitMQ 4.2 lacks. The warnings say what has become of it.
+	ForRabbitmq   bool `protobuf:"varint,11,opt,name=for_rabbitmq,json=forRabbitmq,proto3" json:"for_rabbitmq,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,13 +339,22 @@ func (x *ExportDefinitionsRequest) GetAllFields() bool {
 	return false
 }
 
+func (x *ExportDefinitionsRequest) GetForRabbitmq() bool {
+	if x != nil {
+		return x.ForRabbitmq
+	}
+	return false
+}
+
 // ExportDefinitionsResponse is what is defined.
 type ExportDefinitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// RabbitMQ's JSON.
 	Definitions []byte `protobuf:"bytes,1,opt,name=definitions,proto3" json:"definitions,omitempty"`
 	// What RabbitMQ would read in another way, or not at all.
-	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The node has followed for_rabbitmq, which older ones ignore.
+	ForRabbitmq   bool `protobuf:"varint,3,opt,name=for_rabbitmq,json=forRabbitmq,proto3" json:"for_rabbitmq,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +401,13 @@ func (x *ExportDefinitionsResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *ExportDefinitionsResponse) GetForRabbitmq() bool {
+	if x != nil {
+		return x.ForRabbitmq
+	}
+	return false
 }
 
 // ImportDefinitionsRequest is a file.
@@ -798,15 +816,17 @@ const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\tconflicts\x18\x06 \x01(\x04R\tconflicts\x12\x1a\n" +
 	"\bwarnings\x18\a \x03(\tR\bwarnings\x12\x18\n" +
 	"\askipped\x18\b \x03(\tR\askipped\x123\n" +
-	"\aeffects\x18\t \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"O\n" +
+	"\aeffects\x18\t \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"r\n" +
 	"\x18ExportDefinitionsRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1d\n" +
 	"\n" +
 	"all_fields\x18\n" +
-	" \x01(\bR\tallFields\"Y\n" +
+	" \x01(\bR\tallFields\x12!\n" +
+	"\ffor_rabbitmq\x18\v \x01(\bR\vforRabbitmq\"|\n" +
 	"\x19ExportDefinitionsResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xf1\x01\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12!\n" +
+	"\ffor_rabbitmq\x18\x03 \x01(\bR\vforRabbitmq\"\xf1\x01\n" +
 	"\x18ImportDefinitionsRequest\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +

@@ -33,10 +33,13 @@ var definitionsExport = Verb{
 	Use: "export [FILE]", Short: "Export definitions as RabbitMQ's JSON",
 	Long: "export writes users, virtual hosts, permissions, policies, queues, exchanges and bindings to a file or to\n" +
 		"standard output. The file has mode 0600, because it contains password hashes. --vhost exports one virtual\n" +
-		"host.",
+		"host. A warning names what RabbitMQ would refuse; --for rabbitmq translates that, and says what becomes of it.",
 	Example: "brokerctl definitions export --file definitions.json\nbrokerctl definitions export --vhost /",
 	Args:    AtMost(1, "one file"),
-	Flags:   fileFlag,
+	Flags: func(fs *pflag.FlagSet) {
+		fileFlag(fs)
+		fs.String("for", "", "translate or leave out what this broker lacks: rabbitmq")
+	},
 	Run: func(c *Call) error {
 		file, err := c.flagOrArgument("file")
 		if err != nil {
@@ -59,9 +62,16 @@ var definitionsExport = Verb{
 
 // ExportDefinitions returns the JSON with a line end.
 func (c *Call) ExportDefinitions(vhost string) ([]byte, error) {
-	r, err := c.definitions().ExportDefinitions(c.Long(), &adminv1.ExportDefinitionsRequest{Vhost: vhost})
+	translate := c.Changed("for")
+	if translate && c.Text("for") != "rabbitmq" {
+		return nil, Usagef("--for takes only rabbitmq")
+	}
+	r, err := c.definitions().ExportDefinitions(c.Long(), &adminv1.ExportDefinitionsRequest{Vhost: vhost, ForRabbitmq: translate})
 	if err != nil {
 		return nil, err
+	}
+	if translate && !r.GetForRabbitmq() {
+		return nil, client.Problemf(client.ExitFailure, "the node is too old for --for: upgrade it first")
 	}
 	c.WarnAll(r.GetWarnings())
 	data := r.GetDefinitions()
