@@ -77,8 +77,13 @@ func (svc *migrationService) StartMigration(ctx context.Context, r *adminv1.Star
 }
 
 func (svc *migrationService) EndMigration(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
-	warnings, err := svc.migrations.End(ctx, r)
+	warnings, err := svc.migrations.End(actor(ctx), r)
 	return &adminv1.EndMigrationResponse{Warnings: warnings}, migrationError(err)
+}
+
+func (svc *migrationService) MigrateBack(ctx context.Context, r *adminv1.MigrateBackRequest) (*adminv1.MigrateBackResponse, error) {
+	p, err := svc.migrations.Back(actor(ctx), r)
+	return &adminv1.MigrateBackResponse{Plan: p}, migrationError(err)
 }
 
 func (svc *migrationService) GetMigration(ctx context.Context, r *adminv1.GetMigrationRequest) (*adminv1.GetMigrationResponse, error) {

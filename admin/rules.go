@@ -50,6 +50,7 @@ var rules = map[string]rule{
 
 	prefix + "MigrationService/PlanMigration":  {tag: administrator},
 	prefix + "MigrationService/StartMigration": {tag: administrator, change: true, whole: true},
+	prefix + "MigrationService/MigrateBack":    {tag: administrator, change: true},
 	prefix + "MigrationService/GetMigration":   {tag: monitoring},
 	prefix + "MigrationService/EndMigration":   {tag: administrator, change: true},
 

@@ -196,11 +196,17 @@ func (d *diagnosis) migration() {
 	if m == nil {
 		return
 	}
-	d.found(info, &adminv1.Finding{
+	unended := &adminv1.Finding{
 		Finding:  "a migration from " + m.GetFrom() + " has not ended",
 		Evidence: fmt.Sprintf("%d messages and %d clients are left there", m.GetLeft(), m.GetClientCount()),
 		Remedy:   "move the remaining applications (brokerctl migrate status), then run brokerctl migrate finish",
-	})
+	}
+	if m.GetPhase() == adminv1.MigrationPhase_MIGRATION_PHASE_ABORTING {
+		unended.Finding = "the way back to " + m.GetFrom() + " has not ended"
+		unended.Evidence = fmt.Sprintf("%d messages are left here", m.GetHere())
+		unended.Remedy = "point the remaining applications at RabbitMQ (brokerctl migrate status)"
+	}
+	d.found(info, unended)
 	if m.GetError() != "" {
 		d.found(warning, &adminv1.Finding{Finding: "the migration cannot read " + m.GetFrom(), Evidence: m.GetError(),
 			Remedy: "start RabbitMQ; if its address or users have changed, run brokerctl migrate start again; if it is gone, brokerctl migrate abort --force"})

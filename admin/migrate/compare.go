@@ -134,16 +134,22 @@ func (c *comparison) backlog(o *counterpart) preview.Moved {
 
 // describe says how the settings here differ from those at RabbitMQ, or returns "".
 func (c *comparison) describe(o *counterpart, local policy.InForce) string {
-	var says []string
-	for _, key := range o.inForce.Differences(local) {
-		says = append(says, fmt.Sprintf("%s is %s here and %s at RabbitMQ", key, show(local, key), show(o.inForce, key)))
-	}
+	says := contrast(local, o.inForce)
 	for _, key := range []string{"alternate-exchange", "dead-letter-exchange"} {
 		if c.lacksTarget(o, key) {
 			says = append(says, fmt.Sprintf("its %s '%s' exists only at RabbitMQ", key, o.inForce[key]))
 		}
 	}
 	return strings.Join(says, "; ")
+}
+
+// contrast returns a clause for each setting that differs.
+func contrast(local, remote policy.InForce) []string {
+	var says []string
+	for _, key := range remote.Differences(local) {
+		says = append(says, fmt.Sprintf("%s is %s here and %s at RabbitMQ", key, show(local, key), show(remote, key)))
+	}
+	return says
 }
 
 // lacksTarget reports whether only RabbitMQ has the exchange that a key of o names.

@@ -31,13 +31,12 @@ type conduit struct {
 	sink        link.Sink   // nil after it has failed
 	sinkAddress string      // empty unless sink speaks AMQP 1.0
 	gone        string      // the last reply queue that was found to be deleted
+	// returns holds the return exchanges by their originals. RabbitMQ may lack those of undeclared.
+	returns    map[string]string
+	undeclared []string
 	// obsolete, if not nil, reports whether the messages should no longer go to the destination.
 	obsolete func(context.Context) bool
 }
-
-// returnExchange names a fanout exchange at RabbitMQ that leads only to the pair's queue, so that a
-// message can keep its routing key.
-func (p *pair) returnExchange() string { return fmt.Sprintf("%s%x", ownPrefix, queueID(p.name)) }
 
 // open prepares the destination. The caller starts the consumer after that, so that a failure
 // requeues nothing.
@@ -47,13 +46,6 @@ func (p *pair) open(ctx context.Context, from side, queues [2]*queueInfo) (*cond
 		c.worker = from
 	}
 	p.conduits[c.worker] = c
-	if from == here && !c.destination.Exclusive {
-		if _, err := p.r.pool.call(ctx, p.lane(there),
-			&wire.ExchangeDeclare{Exchange: p.returnExchange(), Type: "fanout", Durable: true, AutoDelete: true},
-			&wire.QueueBind{Queue: c.destination.Queue, Exchange: p.returnExchange()}); err != nil {
-			return nil, err
-		}
-	}
 	return c, c.openSink(ctx, "")
 }
 
@@ -183,7 +175,10 @@ func (c *conduit) publish(ctx context.Context, batch []link.Message, most int) (
 	for n < min(most, len(batch)) && c.address10(&batch[n]) == address {
 		n++
 	}
-	err := c.openSink(ctx, address)
+	err := c.declareReturns(ctx)
+	if err == nil {
+		err = c.openSink(ctx, address)
+	}
 	if err == nil {
 		err = c.sink.Publish(ctx, batch[:n])
 	}
@@ -303,7 +298,8 @@ func (c *conduit) addressThere(m *link.Message, p *wire.Properties) {
 		return
 	}
 	p.Headers = p.Headers.Set(headerExchange, wire.String(m.Exchange))
-	if m.Exchange = c.returnExchange(); !c.destination.Exclusive {
+	if !c.destination.Exclusive {
+		m.Exchange = c.returnExchange(m.Exchange)
 		return
 	}
 	// Only its owner can bind an exclusive queue. The default exchange reaches it by BCC, but would

@@ -39,6 +39,12 @@
 // being left, and prove that it is empty (end.go). RabbitMQ's statistics lag, so they may delay
 // that proof but never supply it.
 //
+// # The way back
+//
+// [Service.Back] is an abort that needs no start, and in which everything here takes part. It first gives
+// RabbitMQ the definitions (back.go). Only definitions.Target decides what becomes of them there, also
+// for the queues that the job copies. A plain abort uses the same plan to name what stays (abort.go).
+//
 // # Concurrency
 //
 // A Service is safe for concurrent use. The job's goroutine owns the runner and waits for the

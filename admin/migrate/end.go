@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,6 +23,9 @@ const (
 	statisticsLag = 3 * quorumLag
 )
 
+// protocolOfLinks marks the connections of shovels and federation links to their own cluster.
+const protocolOfLinks = "Direct 0-9-1"
+
 // obstacles says why the last survey does not allow the migration to end.
 func (r *runner) obstacles() (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
@@ -32,9 +36,11 @@ func (r *runner) obstacles() (list []string) {
 		add("node %s of %s cannot be reached: start it, or remove it from its cluster", node, at)
 	}
 	for _, c := range v.clients {
-		who := fmt.Sprintf("client %s of user '%s' in vhost '%s'", c.GetName(), c.GetUser(), c.GetVhost())
+		who := describeClient(c)
 		switch {
 		case !matters(c.GetVhost()):
+		case at == here && c.GetProtocol() == protocolOfLinks && (c.GetRole() == rolePublisher || !sp.IgnoreIdleClients):
+			add("%s in vhost '%s' still runs at %s: %s", c.GetClient(), c.GetVhost(), at, moveLink)
 		case c.GetRole() == rolePublisher:
 			add("%s is a publisher at %s", who, at)
 		case c.GetRole() == roleUnknown:
@@ -42,6 +48,9 @@ func (r *runner) obstacles() (list []string) {
 		case !sp.IgnoreIdleClients:
 			add("%s is still connected to %s: move it, or use --ignore-idle-clients", who, at)
 		}
+	}
+	for _, n := range v.parked {
+		add("the link %s has parked messages at %s: enable it here until it has forwarded them", n, at)
 	}
 	for n, count := range v.delayed {
 		if count > 0 && matters(n.VHost) {
@@ -55,7 +64,7 @@ func (r *runner) obstacles() (list []string) {
 			}
 		}
 	}
-	return list
+	return slices.Compact(slices.Sorted(slices.Values(list))) // a link has several connections
 }
 
 // foreign reports whether a queue of this cluster has nothing to do with the migration.
@@ -158,7 +167,7 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 		return err
 	}
 	r.log.Info("the migration has ended", "from", last.From, "aborted", at == here, "moved", r.moved[there].Load(), "returned", r.moved[here].Load())
-	if err := r.cleanUp(ctx, &last); err != nil {
+	if err := r.cleanUp(ctx, &last, at == here); err != nil {
 		r.log.Warn("the migration has left objects behind", "prefix", ownPrefix, "error", err)
 	}
 	return nil
@@ -200,8 +209,9 @@ func (p *pair) checkLed(ctx context.Context, q *queueInfo) error {
 	return nil
 }
 
-// cleanUp deletes the stand-ins, return exchanges and user of a migration that has ended.
-func (s *Service) cleanUp(ctx context.Context, sp *spec) error {
+// cleanUp deletes the stand-ins and the user of a migration that has ended. returned means that all
+// messages have arrived at RabbitMQ.
+func (s *Service) cleanUp(ctx context.Context, sp *spec, returned bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
 	api, conns := sp.management(), &pool{service: s, spec: sp}
@@ -213,6 +223,9 @@ func (s *Service) cleanUp(ctx context.Context, sp *spec) error {
 	remote, errThere := api.survey(ctx)
 	if errThere == nil {
 		errThere = conns.deleteOwn(ctx, there, remote)
+	}
+	if errThere == nil && returned {
+		errThere = conns.redirectReturns(ctx, remote)
 	}
 	conns.close()
 	return errors.Join(errHere, errThere, dismiss(ctx, api, sp))
@@ -230,7 +243,9 @@ func (p *pool) deleteOwn(ctx context.Context, at side, v *survey) (err error) {
 		}
 	}
 	for n := range v.exchanges {
-		remove(n, &wire.ExchangeDelete{Exchange: n.Name})
+		if p.spec.Phase == finished { // otherwise messages at RabbitMQ name them
+			remove(n, &wire.ExchangeDelete{Exchange: n.Name})
+		}
 	}
 	return err
 }

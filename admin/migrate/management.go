@@ -95,10 +95,10 @@ func (m *management) get(ctx context.Context, path string, answer any) error {
 }
 
 // call requests a path below /api/. body and answer may be nil.
-func (m *management) call(ctx context.Context, method, path string, body map[string]string, answer any) error {
+func (m *management) call(ctx context.Context, method, path string, body, answer any) error {
 	var content []byte
 	if body != nil {
-		content, _ = json.Marshal(body) // strings always encode
+		content, _ = json.Marshal(body) // callers pass plain values or valid JSON
 	}
 	request, err := http.NewRequestWithContext(ctx, method, m.base+"/api/"+path, bytes.NewReader(content))
 	if err != nil {

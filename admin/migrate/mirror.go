@@ -164,7 +164,7 @@ func (r *runner) mirror(ctx context.Context) bool {
 			}
 		}
 		m.copyQueues(ctx, from)
-		if from == there {
+		if from == there && !r.spec.Back {
 			m.copySettings(ctx) // before bindings bring messages
 		}
 		m.copyBindings(ctx, from)
@@ -263,15 +263,27 @@ func (m *mirroring) copyQueue(ctx context.Context, to side, n name, q *queueInfo
 		m.next[nativeID(n)] = false
 	}
 	declare := q.QueueDeclare
-	if to == there && q.kind == meta.TypeQuorum && m.broker.QueueTypeIn(n.VHost) == q.kind {
-		// The type is this cluster's default. RabbitMQ would refuse applications that omit it.
-		declare.Arguments = without(declare.Arguments, "x-queue-type")
+	if to == there {
+		declare.Arguments = m.argumentsThere(n, q)
 	}
 	if m.declare(ctx, to, queueID(n), "queue", n, &declare) && to == here && m.spec.Quorum == quorumAll && q.convertible() {
 		if err := m.makeQuorum(ctx, n); err != nil {
 			m.log.Warn("a migrated queue stays a classic queue", "vhost", n.VHost, "queue", n.Name, "error", err)
 		}
 	}
+}
+
+// argumentsThere translates the arguments of a queue. During an abort it also records what RabbitMQ
+// would refuse, because the queue may be younger than the plan.
+func (m *mirroring) argumentsThere(n name, q *queueInfo) wire.Table {
+	taken, lacks := m.target(m.surveys[there]).Queue(meta.Queue{VHost: n.VHost, Name: n.Name, Type: q.kind,
+		Durable: q.Durable, AutoDelete: q.AutoDelete, Arguments: q.Arguments.Encode()})
+	for _, l := range lacks {
+		if l.Refused && m.spec.Phase == aborting {
+			m.losses.add(text(fmt.Sprintf("%s %s: queue %s", l.Feature, l.Outcome, n)), true)
+		}
+	}
+	return stored(taken.Arguments)
 }
 
 func (m *mirroring) copyBindings(ctx context.Context, from side) {

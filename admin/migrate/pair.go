@@ -45,6 +45,7 @@ type pairState struct {
 	pinned   bool          // it has a further consumer at RabbitMQ; see transfer.pin
 	fetching [2]bool       // the migration takes its messages without a consumer
 	caughtUp [2]bool       // all messages of the stream are copied
+	unread   [2]bool       // nobody is left to read copies of the stream at this side
 	expiring bool          // the first messages wait to expire and be dead-lettered
 	stopped  bool          // by a panic, for the rest of the run
 	withheld string        // why the messages stay at RabbitMQ, or ""; see hold.go
@@ -121,7 +122,9 @@ func (s *pairState) choose(sp *spec, consumers [2]int64) (c course, ok bool) {
 		}
 	}
 	wants := func(at side) bool {
-		return consumers[at] != 0 || time.Since(s.polled[at]) < pollLease && !s.retries() && !sp.ending()
+		// The applications still run on the way back, whereas a finish or an abort comes after their move.
+		polls := time.Since(s.polled[at]) < pollLease && !s.retries() && (!sp.ending() || sp.Back)
+		return consumers[at] != 0 || polls
 	}
 	switch old := sp.leaving(); {
 	case wants(old.other()):
@@ -146,12 +149,7 @@ func (p *pair) wake(ctx context.Context) {
 	switch {
 	case !s.complete():
 	case s.queues[there].stream():
-		if s.releases(there) {
-			p.spawn(ctx, there, func() (bool, error) { return false, p.copyStream(ctx, there) })
-		}
-		if sp.Phase == aborting || p.r.surveys[there].hasClients(p.VHost) {
-			p.spawn(ctx, here, func() (bool, error) { return false, p.copyStream(ctx, here) })
-		}
+		p.wakeStream(ctx)
 		return
 	default:
 		c, ok := s.choose(sp, [2]int64{s.queues[there].consumers, s.queues[here].consumers})

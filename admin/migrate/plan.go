@@ -34,6 +34,7 @@ type plan struct {
 	convert   []name        // queues that become quorum queues
 	mirroring map[name]bool // the policies that mirror queues
 	plugins   []string      // enabled on RabbitMQ's nodes
+	links     []objectID    // RabbitMQ's shovels and upstreams
 	// overrides replace the obsolete ones of earlier starts.
 	overrides, obsolete []*meta.Policy
 	// entries holds the imported entries by section, to name them in place of their index.
@@ -65,14 +66,25 @@ func (p *plan) leaveOut(format string, args ...any) {
 	p.LeftOut = append(p.LeftOut, fmt.Sprintf(format, args...))
 }
 
+func newPlan(sp *spec) *plan {
+	return &plan{MigrationPlan: &adminv1.MigrationPlan{Definitions: make(map[string]uint64)}, spec: sp,
+		mirroring: make(map[name]bool), entries: make(map[string][]entry)}
+}
+
+// export reads RabbitMQ's definitions, which is the first request of a plan.
+func (m *management) export(ctx context.Context, answer any) error {
+	err := m.get(ctx, "definitions", answer)
+	if refused(err, http.StatusUnauthorized) {
+		return fmt.Errorf("%w: check the password, and that the user has the tag administrator", err)
+	}
+	return err
+}
+
 // plan reads RabbitMQ and completes sp. It changes nothing at either broker.
 func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan, err error) {
-	p := &plan{MigrationPlan: &adminv1.MigrationPlan{Definitions: make(map[string]uint64)}, spec: sp,
-		mirroring: make(map[name]bool), entries: make(map[string][]entry)}
+	p := newPlan(sp)
 	var export map[string]json.RawMessage
-	if err := api.get(ctx, "definitions", &export); refused(err, http.StatusUnauthorized) {
-		return nil, fmt.Errorf("%w: check the password, and that the user has the tag administrator", err)
-	} else if err != nil {
+	if err := api.export(ctx, &export); err != nil {
 		return nil, err
 	}
 	if err := p.choose(export, s.broker.State(), membership.ActorOf(ctx)); err != nil {
@@ -89,6 +101,7 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 		return nil, err
 	}
 	p.reviewVersion(s.broker.Rabbit43())
+	p.reviewFlags(specIn(s.broker.State()))
 	p.reviewExchanges()
 	p.reviewQueues()
 	sp.Holds = s.broker.Adopted(upgrade.MigrationHolds)
@@ -125,8 +138,8 @@ func (p *plan) choose(export map[string]json.RawMessage, state *meta.State, acto
 				return false
 			}
 			return wanted
-		case section == "global_parameters": // two clusters of one name would look like a federation loop
-			return all && !slices.Contains([]string{"cluster_name", "cluster_tags", "internal_cluster_id"}, e.Name)
+		case section == "global_parameters":
+			return all && !slices.Contains(clusterParameters, e.Name)
 		case !all && !p.spec.chosen(e.VHost):
 			return false
 		case section == "permissions":
@@ -136,6 +149,7 @@ func (p *plan) choose(export map[string]json.RawMessage, state *meta.State, acto
 		case e.Component == cluster.VHostLimitsComponent && e.Value.value["max-connections"] != nil:
 			p.note("vhost '%s' limits its connections: the migration needs a few at RabbitMQ, and here one for each queue in use", e.VHost)
 		case enableCommands[e.Component] != "":
+			p.links = append(p.links, linkID(e.Component, e.name))
 			if state.Parameter(e.VHost, e.Component, e.Name) != nil {
 				return false // the operator may have enabled it since an earlier start
 			}
@@ -163,6 +177,9 @@ func (p *plan) choose(export map[string]json.RawMessage, state *meta.State, acto
 	p.spec.VHosts = found
 	return nil
 }
+
+// clusterParameters stay with their cluster. Two of one name would look like a federation loop.
+var clusterParameters = []string{"cluster_name", "cluster_tags", "internal_cluster_id"}
 
 // enableCommands start the parameters that an import holds back, by component.
 var enableCommands = map[string]string{"shovel": "shovels enable", "federation-upstream": "federation enable"}
@@ -281,6 +298,20 @@ func (p *plan) explain(problem *definitions.Problem) string {
 	return fmt.Sprintf("%s, %s: %s", section, object, &shown)
 }
 
+// reviewFlags notes the choices of a running migration that the plan ends.
+func (p *plan) reviewFlags(before *spec) {
+	ends := func(flag, was, is string) {
+		if before.active() && was != "" && was != is {
+			p.note("this ends --%s %s of the running migration: give that flag again to keep it", flag, was)
+		}
+	}
+	ends("quorum", before.Quorum, p.spec.Quorum)
+	ends("prefetch", strconv.Itoa(before.Prefetch), strconv.Itoa(p.spec.Prefetch))
+	if !slices.Equal(before.AMQP, p.spec.AMQP) {
+		ends("amqp", before.addresses(), "")
+	}
+}
+
 // reviewVersion notes a source of another release than the one that this cluster follows.
 func (p *plan) reviewVersion(follows43 bool) {
 	here, advice := "4.2", "read RabbitMQ's release notes for what lies between"
@@ -360,6 +391,12 @@ func (p *plan) reviewQueues() {
 	}
 	for _, text := range slices.Sorted(maps.Keys(notes)) {
 		p.note("%s: %s", text, strings.Join(shorten(notes[text], 5), ", "))
+	}
+	if len(p.convert) > 0 || p.spec.Quorum == quorumAll {
+		p.note("--quorum %s replicates the converted queues and writes each of their messages to disk; applications may still declare them as classic", p.spec.Quorum)
+		p.note("--quorum %s would also add a delivery limit of %d, end the policies for classic_queues, and apply those for quorum_queues: "+
+			"policies named %s* keep RabbitMQ's settings instead, except where the plan lists a difference",
+			p.spec.Quorum, policy.DefaultDeliveryLimit, ownPrefix)
 	}
 	for _, c := range p.there.clients {
 		if protocol := c.GetProtocol(); !spoken.MatchString(protocol) {

@@ -104,16 +104,14 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 		return nil, err
 	}
 	before := specIn(s.broker.State())
+	if before.Trial != nil {
+		return nil, errTrial
+	}
 	sp.revision, sp.ID = before.revision, s.idAfter(before)
+	if err := p.follow(before); err != nil {
+		return nil, err
+	}
 	if before.active() {
-		if before.Cluster != sp.Cluster {
-			return nil, fmt.Errorf("the migration from another RabbitMQ cluster at %s has not ended: finish or abort it first", before.From)
-		}
-		for _, n := range before.Nodes { // one that is down lists no listeners
-			if slices.Contains(p.there.down, n.Name) {
-				sp.Nodes = append(sp.Nodes, n)
-			}
-		}
 		// A new login needs access to the earlier vhosts too, unless RabbitMQ has deleted them.
 		for _, vhost := range before.VHosts {
 			if p.there.exchanges[name{vhost, "amq.direct"}] != nil && !slices.Contains(sp.VHosts, vhost) {
@@ -130,6 +128,9 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	if before.active() {
 		sp.VHosts = slices.Compact(slices.Sorted(slices.Values(slices.Concat(sp.VHosts, before.VHosts))))
 	}
+	if s.broker.State().Knows(meta.FeatureWayBack) {
+		p.prepareAbort(before)
+	}
 	local, err := s.surveyHere(ctx, sp)
 	if err != nil {
 		return nil, err
@@ -144,9 +145,34 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	return p.MigrationPlan, s.commit(ctx, update)
 }
 
-// prepare gets access to RabbitMQ's vhosts, and then imports the definitions. inUse is the login
-// of a running job, which must keep working if prepare fails.
+// follow lets the plan continue a running migration, if there is one.
+func (p *plan) follow(before *spec) error {
+	if !before.active() {
+		return nil
+	}
+	sp := p.spec
+	if before.Cluster != sp.Cluster {
+		return fmt.Errorf("the migration from another RabbitMQ cluster at %s has not ended: finish or abort it first", before.From)
+	}
+	for _, n := range before.Nodes { // one that is down lists no listeners
+		if slices.Contains(p.there.down, n.Name) {
+			sp.Nodes = append(sp.Nodes, n)
+		}
+	}
+	return nil
+}
+
+// prepare gets access to RabbitMQ's vhosts, and then imports the definitions.
 func (s *Service) prepare(ctx context.Context, p *plan, api *management, inUse login) error {
+	if err := s.gainAccess(ctx, p, api, inUse); err != nil {
+		return err
+	}
+	return s.carryOut(ctx, p)
+}
+
+// gainAccess gives the spec a login for RabbitMQ's vhosts. inUse is the login of a running job, which
+// must keep working after a failure.
+func (s *Service) gainAccess(ctx context.Context, p *plan, api *management, inUse login) error {
 	sp := p.spec
 	if sp.Login = inUse; !isOwn(inUse.User) {
 		sp.Login = login{sp.ID, rand.Text()}
@@ -172,7 +198,7 @@ func (s *Service) prepare(ctx context.Context, p *plan, api *management, inUse l
 		}
 		c.Close()
 	}
-	return s.carryOut(ctx, p)
+	return nil
 }
 
 // carryOut changes the definitions here. The overrides come as early as they can and the obsolete ones
@@ -267,14 +293,19 @@ func (s *Service) End(ctx context.Context, r *adminv1.EndMigrationRequest) (warn
 		return nil, invalid("force", "it only for an abort")
 	case sp.Phase == finished && !r.GetAbort(), sp.Phase == aborted && r.GetAbort():
 		return nil, nil
+	case sp.Phase == finished:
+		return nil, errors.New("no migration is running: after a finish, migrate back returns to RabbitMQ")
 	case !sp.active():
 		return nil, errors.New("no migration is running")
 	case r.GetForce():
-		sp.Phase = aborted
+		sp.Phase, sp.Back = aborted, false
+	case r.GetAbort() && sp.Settled:
+		return s.abortSettled(ctx, r)
 	case r.GetAbort():
 		sp.Phase = aborting
 	default:
 		sp.Phase = finishing
+		sp.Settled, sp.Back = sp.Settled || sp.Back, false
 	}
 	sp.RestartDelays, sp.IgnoreIdleClients, sp.OnlyChosen = r.GetRestartDelays(), r.GetIgnoreIdleClients(), r.GetOnlyChosen()
 	if r.GetAcceptDifferences() && !r.GetAbort() {
@@ -282,14 +313,17 @@ func (s *Service) End(ctx context.Context, r *adminv1.EndMigrationRequest) (warn
 			return nil, err
 		}
 	}
-	update := sp.update()
-	if slices.Equal(update.Spec, s.broker.State().Migration().Spec) {
-		return nil, nil
+	update, current := sp.update(), s.broker.State().Migration()
+	if sp.Phase == aborting && !sp.Back { // first, because the end of the job deletes the login
+		warnings = s.accompanyAbort(ctx, sp, decodeSeen(current.Seen))
+	}
+	if slices.Equal(update.Spec, current.Spec) || (specIn(s.broker.State()).Phase == aborted && r.GetAbort()) {
+		return warnings, nil
 	}
 	if err := s.commit(ctx, update); err != nil || sp.active() {
-		return nil, err
+		return warnings, err
 	}
-	if err := s.cleanUp(ctx, sp); err != nil {
+	if err := s.cleanUp(ctx, sp, false); err != nil {
 		warnings = strings.Split(err.Error(), "\n")
 	}
 	return warnings, nil

@@ -25,6 +25,10 @@ type emptyHost struct {
 
 func (emptyHost) Queues(context.Context, bool) ([]*adminv1.Queue, error) { return nil, nil }
 
+func (emptyHost) Connections(context.Context) ([]*adminv1.Connection, []string, error) {
+	return nil, nil, nil
+}
+
 func (h emptyHost) Preview() preview.Cluster {
 	return preview.Of(h.broker, func(_ context.Context, vhost string) map[uint64]*adminv1.Queue {
 		all := make(map[uint64]*adminv1.Queue)

@@ -3,11 +3,13 @@ package migrate
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -24,7 +26,7 @@ const (
 
 // ownPrefix begins the name of all that a migration creates for itself at either broker: its user,
 // connections, stand-in queues, return exchanges and stored offsets.
-const ownPrefix = "brokerd.migration."
+const ownPrefix = definitions.MigrationPrefix
 
 func isOwn(name string) bool { return strings.HasPrefix(name, ownPrefix) }
 
@@ -64,9 +66,19 @@ type spec struct {
 	Accepted []objectID `json:",omitempty"` // sorted; see differenceID
 	accepts  bool       // the start accepts the differences that it finds
 
+	// These need meta.FeatureWayBack.
+	Back    bool       `json:",omitempty"` // all that the chosen vhosts have here takes part in the abort
+	Settled bool       `json:",omitempty"` // the applications lived here before the start
+	Links   []objectID `json:",omitempty"` // those that RabbitMQ had; see linkID
+
+	// Trial is the record of a trial whose copies are in this cluster.
+	Trial json.RawMessage `json:",omitempty"`
+
 	// See adminv1.EndMigrationRequest.
 	RestartDelays, IgnoreIdleClients, OnlyChosen bool
 }
+
+var errTrial = errors.New("this cluster holds a trial's copies: run brokerctl migrate trial clear first")
 
 // specIn returns the spec in s. Its phase is 0 if there has been no migration.
 func specIn(s *meta.State) *spec {

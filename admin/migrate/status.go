@@ -52,7 +52,7 @@ func (s *Service) Stored() (status *adminv1.Migration, active bool) {
 }
 
 func (s *spec) describe() *adminv1.Migration {
-	return &adminv1.Migration{Phase: s.Phase, From: s.From, Version: s.Version, Vhosts: s.VHosts}
+	return &adminv1.Migration{Phase: s.Phase, From: s.From, Version: s.Version, Vhosts: s.VHosts, Back: s.Back}
 }
 
 // text makes a name or an error fit for a protocol buffer.
@@ -213,8 +213,9 @@ func (r *runner) save(ctx context.Context) {
 	if b := r.progress(); !bytes.Equal(b, old.Progress) {
 		update.Progress = b
 	}
-	// A start that adds vhosts has written more than this runner knows.
-	if b := r.seen.encode(); slices.Equal(now.VHosts, r.spec.VHosts) && !bytes.Equal(b, old.Seen) {
+	// A start that adds vhosts, or the way back, has written more than this runner knows.
+	current := slices.Equal(now.VHosts, r.spec.VHosts) && now.Back == r.spec.Back
+	if b := r.seen.encode(); current && !bytes.Equal(b, old.Seen) {
 		update.Seen = b
 	}
 	if now.ID != r.spec.ID || update.Progress == nil && update.Seen == nil {

@@ -27,6 +27,23 @@ func (v *survey) hasClients(vhost string) bool {
 	return slices.ContainsFunc(v.clients, func(c *adminv1.MigrationClient) bool { return c.GetVhost() == vhost })
 }
 
+// wakeStream starts the copies of a stream. At the end, the broker that is being left gets none unless it
+// has readers, because its stream must come to rest while the other broker's publishers go on.
+func (p *pair) wakeStream(ctx context.Context) {
+	sp, old := p.r.spec, p.r.spec.leaving()
+	used := p.r.surveys[old].hasClients(p.VHost)
+	p.change(func(s *pairState) { s.unread[old] = sp.ending() && (!used || sp.IgnoreIdleClients) })
+	s := p.look()
+	for _, from := range sides {
+		if s.copies(from) && (from == old || used) {
+			p.spawn(ctx, from, func() (bool, error) { return false, p.copyStream(ctx, from) })
+		}
+	}
+}
+
+// copies reports whether the stream of a side may be copied to the other.
+func (s *pairState) copies(from side) bool { return s.releases(from) && !s.unread[from.other()] }
+
 // bookmark reads or stores the last offset that was copied from one side. The stream here keeps
 // both as stored offsets, so they are as durable as the copies, and a later migration continues
 // from them.
@@ -44,6 +61,32 @@ func (p *pair) storedOffset(ctx context.Context, purpose string, op stream.Op, o
 		return stream.Response{}, errors.New("the queue of this name at brokerd is not a stream: delete it")
 	}
 	return caller.Call(stream.Request{Op: op, Offset: uint64(offset), Name: fmt.Sprintf("%s%s.%x", ownPrefix, purpose, idOf(p.r.spec.Cluster))})
+}
+
+// incarnationPurpose names a stored offset that tells RabbitMQ's stream from earlier ones of its name.
+const incarnationPurpose = "incarnation"
+
+// startOver prepares for a new stream at RabbitMQ. That needs all messages, also those that an earlier one
+// has received or supplied.
+func (p *pair) startOver(ctx context.Context) error {
+	if _, err := p.storedOffset(ctx, incarnationPurpose, stream.OpStoreOffset, rand.Int64()); err != nil {
+		return err
+	}
+	mark, err := p.bookmark(ctx, here, stream.OpQueryOffset, 0)
+	if err == nil && mark.Found {
+		_, err = p.bookmark(ctx, here, stream.OpDeleteOffset, 0)
+	}
+	return err
+}
+
+// origins returns the values of headerOrigin for the two streams.
+func (p *pair) origins(ctx context.Context) ([2]string, error) {
+	origins := [2]string{there: p.r.spec.Cluster, here: p.r.origin()}
+	incarnation, err := p.storedOffset(ctx, incarnationPurpose, stream.OpQueryOffset, 0)
+	if incarnation.Found {
+		origins[there] += fmt.Sprintf(".%x", incarnation.Offset)
+	}
+	return origins, err
 }
 
 // A seal is a binding of a stream at RabbitMQ that routes nothing. It goes when the stream is deleted,
@@ -136,6 +179,10 @@ func (p *pair) copyStream(stop context.Context, from side) error {
 	} else if mark.Found {
 		start = wire.Int64(int64(mark.Offset) + 1)
 	}
+	origins, err := p.origins(ctx)
+	if err != nil {
+		return err
+	}
 	c, err := p.open(ctx, from, s.queues)
 	if err != nil {
 		return err
@@ -154,7 +201,7 @@ func (p *pair) copyStream(stop context.Context, from side) error {
 		if stop.Err() != nil {
 			return nil
 		}
-		if now := p.look(); !now.releases(from) {
+		if now := p.look(); !now.copies(from) {
 			p.change(func(s *pairState) { s.caughtUp[from] = false })
 			return nil
 		}
@@ -163,7 +210,7 @@ func (p *pair) copyStream(stop context.Context, from side) error {
 			err = p.rereadStream(ctx, s.queues[there], batch)
 		}
 		if err == nil && len(batch) > 0 {
-			err = c.appendCopies(ctx, batch)
+			err = c.appendCopies(ctx, batch, origins)
 		}
 		if err != nil {
 			return err
@@ -172,8 +219,7 @@ func (p *pair) copyStream(stop context.Context, from side) error {
 }
 
 // appendCopies copies the messages that are not copies themselves, and then moves the bookmark.
-func (c *conduit) appendCopies(ctx context.Context, batch []link.Message) error {
-	origins := [2]string{there: c.r.spec.Cluster, here: c.r.origin()}
+func (c *conduit) appendCopies(ctx context.Context, batch []link.Message, origins [2]string) error {
 	var copies []link.Message
 	var tags []uint64
 	var offset wire.Value

@@ -46,19 +46,25 @@ type survey struct {
 	bindings      []binding
 	clients       []*adminv1.MigrationClient // without the migration's own connections
 	delayed       map[name]int64             // messages that wait in exchanges
+	parked        []name                     // see parkings
 	down          []string                   // nodes whose clients are unknown
 	cluster       string                     // RabbitMQ's cluster ID, if it reports one
 	node, version string                     // of the node of RabbitMQ that has answered
 
 	// Only a survey of RabbitMQ has these.
-	rules     rulebook
-	originals map[string]map[object]*original // by vhost
+	rules        rulebook
+	defaultTypes map[string]string               // of queues, by vhost
+	originals    map[string]map[object]*original // by vhost
 }
 
 type binding struct {
 	vhost, source, destination, key string
 	toExchange                      bool
 	arguments                       wire.Table
+}
+
+func (b *binding) String() string {
+	return fmt.Sprintf("the binding from '%s' to %s", b.source, name{b.vhost, b.destination})
 }
 
 // queueInfo is a queue at one broker.
@@ -140,12 +146,13 @@ func (s *Service) surveyHere(ctx context.Context, sp *spec) (_ *survey, err erro
 		return v, err
 	}
 	connections, down, err := s.host.Connections(ctx)
-	v.down = down
+	v.down, v.parked = down, parkings(state, sp)
 	for _, c := range connections {
 		if !sp.chosen(c.GetVhost()) || isOwn(c.GetClientName()) {
 			continue
 		}
-		client := &adminv1.MigrationClient{Vhost: c.GetVhost(), Name: c.GetName(), User: c.GetUser(), Role: roleIdle}
+		client := &adminv1.MigrationClient{Vhost: c.GetVhost(), Name: c.GetName(), User: c.GetUser(), Role: roleIdle,
+			Protocol: c.GetProtocol(), Client: c.GetClientName()}
 		if counts := c.GetMessages(); counts.GetPublished() > 0 {
 			client.Role = rolePublisher
 		} else if counts.GetDelivered() > 0 {

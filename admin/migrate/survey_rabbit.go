@@ -56,7 +56,7 @@ func (m *management) surveyNode(ctx context.Context) (*survey, error) {
 	v := &survey{queues: make(map[name]*queueInfo), exchanges: make(map[name]*wire.ExchangeDeclare), delayed: make(map[name]int64)}
 	v.rules.live, v.rules.sampled = make(map[object]assignment), make(map[object]assignment)
 	for _, read := range []func(context.Context, *survey) error{
-		m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers, m.readPolicies, m.readCluster,
+		m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers, m.readPolicies, m.readVHosts, m.readCluster,
 	} {
 		if err := read(ctx, v); err != nil {
 			return nil, err
@@ -93,9 +93,27 @@ func (m *management) readCluster(ctx context.Context, v *survey) error {
 		if n.Running.known && !n.Running.value {
 			v.down = append(v.down, n.Name)
 		}
+		v.rules.Plugins = append(v.rules.Plugins, n.Plugins.value...)
 		if slices.Contains(n.Plugins.value, "rabbitmq_message_deduplication") {
 			v.rules.Deduplicates = true
 		}
+	}
+	return err
+}
+
+func (m *management) readVHosts(ctx context.Context, v *survey) error {
+	var rows []struct {
+		Name string
+		Type maybe[string] `json:"default_queue_type"`
+	}
+	err := m.get(ctx, "vhosts?disable_stats=true&columns=name,default_queue_type", &rows)
+	v.defaultTypes = make(map[string]string)
+	for _, row := range rows {
+		kind := row.Type.value
+		if kind != meta.TypeQuorum && kind != meta.TypeStream { // such as "undefined"
+			kind = meta.TypeClassic
+		}
+		v.defaultTypes[row.Name] = kind
 	}
 	return err
 }

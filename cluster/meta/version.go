@@ -77,6 +77,7 @@ const (
 	FeatureLeanBlocks    Feature = 18 // stored; blocks without their shared bodies and settled records
 	FeatureLinkQueries   Feature = 18 // an older node runs no link whose URI has an unknown parameter
 	FeatureLegacyKeys    Feature = 18 // the policy keys queue-master-locator, shards-per-node and routing-key
+	FeatureWayBack       Feature = 18 // an older node takes the way back to RabbitMQ for a plain abort
 	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby
 	FeatureKeptCopies    Feature = 18 // PairNotes, and the requests by which a standby hands back
 	FeatureMoreShelves   Feature = 18 // stored; shelves of streams and of delayed messages, and stream.OpAppendCopy

@@ -33,7 +33,7 @@ var refused = func() map[string]bool {
 // elsewhere are the commands that are no client of a node, or end it. They are tested beside their
 // own files.
 var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup create": true, "backup verify": true, "backup restore": true,
-	"undo default": true, "migrate plan": true, "migrate start": true, "migrate finish": true, "migrate abort": true,
+	"undo default": true, "migrate back": true, "migrate plan": true, "migrate start": true, "migrate finish": true, "migrate abort": true,
 	"standby follow": true, "standby status": true, "standby switchover": true, "standby promote": true, "standby rescue": true, "standby detach": true,
 	"standby hand-back": true,
 	"nodes stop":        true, "nodes reset": true, "stop_app": true, "reset": true, "force_reset": true, "stop": true, "shutdown": true}

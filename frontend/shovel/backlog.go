@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
@@ -18,8 +19,11 @@ func (d *definition) private() bool { return d.source.hasExchange && d.source.Qu
 // backlogQueue returns the name of that queue. It outlives connections, so no restart, move or
 // failure of the shovel deletes its backlog.
 func (s *shovel) backlogQueue() string {
-	p := s.parameter
-	return link.UniqueName("shovel: "+p.Name, s.links.Broker.LastingID(), p.VHost, s.source.Exchange, s.source.Key)
+	return s.backlogOf(s.parameter, s.links.Broker.LastingID())
+}
+
+func (d *definition) backlogOf(p *meta.Parameter, clusterID string) string {
+	return link.UniqueName("shovel: "+p.Name, clusterID, p.VHost, d.source.Exchange, d.source.Key)
 }
 
 // declarePrivate declares the backlog queue, or else one that ends with the connection. The former

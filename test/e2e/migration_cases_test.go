@@ -187,7 +187,7 @@ func TestMigrationFinish(t *testing.T) {
 			}
 		}
 		m.expect(m.connect(m.nodes[0].url()+"other").subscribe("forgotten", nil), 0, 7)
-		m.until("the migration's user is deleted", func() bool { return !m.rabbitLists("users", "brokerd.migration") })
+		m.awaitCleanUp()
 	})
 }
 
@@ -236,7 +236,7 @@ func TestMigrationBridge(t *testing.T) {
 		moved.close()
 		m.run("migrate", "abort", "--wait", "2m")
 		m.expect(old.subscribe("back", nil), 0, 500)
-		for _, list := range []string{"users", "queues?disable_stats=true&columns=name", "exchanges?columns=name"} {
+		for _, list := range []string{"users", "queues?disable_stats=true&columns=name"} {
 			m.until("the migration leaves no "+list, func() bool { return !m.rabbitLists(list, "brokerd.migration") })
 		}
 	})

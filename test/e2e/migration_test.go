@@ -128,6 +128,7 @@ func (m *migration) until(what string, ok func() bool) {
 // numberedQueue records what happens to the numbered messages of one queue.
 type numberedQueue struct {
 	name string
+	args amqp.Table
 
 	mu        sync.Mutex
 	next      int
@@ -250,23 +251,39 @@ func (m *migration) awaitFlow(queues []*numberedQueue) {
 // applications declares queues with a backlog in three vhosts, and returns their applications.
 func (m *migration) applications(count, queues int) (publishers, consumers []*movingApp) {
 	for i := range count {
-		a := movingApp{t: m.t, vhost: []string{"/", "shop", "b ü/%"}[i%3], stop: func() {}}
-		c := m.connect(m.old.AddVHost(m.t, a.vhost))
-		c.ok(c.ExchangeDeclare("work", "topic", true, false, false, false, nil))
+		var list []*numberedQueue
 		for j := i; j < queues; j += count {
-			q := &numberedQueue{name: fmt.Sprint("q", j), received: make(map[int]int)}
-			c.declare(q.name, []amqp.Table{{"x-queue-type": "quorum"}, {"x-max-priority": 2}, {"x-single-active-consumer": true}, nil, nil}[j%5])
-			c.ok(c.QueueBind(q.name, "to."+q.name, "work", false, nil))
-			a.queues = append(a.queues, q)
+			args := []amqp.Table{{"x-queue-type": "quorum"}, {"x-max-priority": 2}, {"x-single-active-consumer": true}, nil, nil}[j%5]
+			list = append(list, &numberedQueue{name: fmt.Sprint("q", j), args: args})
 		}
-		c.ok(a.publishRound(c.Channel, 100))
-		c.close()
-		publisher, consumer := a, a
-		publisher.work, consumer.work = (*movingApp).publish, (*movingApp).consume
-		publishers, consumers = append(publishers, &publisher), append(consumers, &consumer)
-		m.t.Cleanup(func() { publisher.stop(); consumer.stop() })
+		vhost := []string{"/", "shop", "b ü/%"}[i%3]
+		publisher, consumer := m.application(vhost, m.old.AddVHost(m.t, vhost), list)
+		publishers, consumers = append(publishers, publisher), append(consumers, consumer)
 	}
 	return publishers, consumers
+}
+
+// application declares queues with a backlog at uri, and returns their publisher and consumer.
+func (m *migration) application(vhost, uri string, queues []*numberedQueue) (_, _ *movingApp) {
+	for _, q := range queues {
+		q.received = make(map[int]int)
+	}
+	a, c := movingApp{t: m.t, vhost: vhost, queues: queues, stop: func() {}}, m.connect(uri)
+	a.declare(c)
+	c.ok(a.publishRound(c.Channel, 100))
+	c.close()
+	publisher, consumer := a, a
+	publisher.work, consumer.work = (*movingApp).publish, (*movingApp).consume
+	m.t.Cleanup(func() { publisher.stop(); consumer.stop() })
+	return &publisher, &consumer
+}
+
+func (a *movingApp) declare(c *migrationClient) {
+	c.ok(c.ExchangeDeclare("work", "topic", true, false, false, false, nil))
+	for _, q := range a.queues {
+		c.declare(q.name, q.args)
+		c.ok(c.QueueBind(q.name, "to."+q.name, "work", false, nil))
+	}
 }
 
 // TestMigration moves applications one by one, under traffic, from a real RabbitMQ to a cluster.
@@ -319,12 +336,7 @@ func (m *migration) moveApplications(kills bool) {
 	allowed := 0
 	if kills {
 		allowed = 2 * prefetch // a killed command repeats nothing
-		var worker string
-		m.until("a node does the work", func() bool { worker = m.status().Node; return worker != "" })
-		victim := m.nodes[slices.IndexFunc(m.nodes, func(n *member) bool { return n.name == worker })]
-		victim.kill()
-		m.awaitFlow(split)
-		victim.start()
+		m.killWorker(split)
 		// RabbitMQ stores acknowledgements with later publishes. Killed right after the burst that
 		// follows a failover, it would repeat that burst to any consumer.
 		m.awaitFlow(split)
@@ -350,6 +362,16 @@ func (m *migration) moveApplications(kills bool) {
 		}
 	}
 	m.checkNumbers(consumers, allowed)
+}
+
+// killWorker kills the node that does the work, and starts it again once the queues flow without it.
+func (m *migration) killWorker(split []*numberedQueue) {
+	var worker string
+	m.until("a node does the work", func() bool { worker = m.status().Node; return worker != "" })
+	victim := m.nodes[slices.IndexFunc(m.nodes, func(n *member) bool { return n.name == worker })]
+	victim.kill()
+	m.awaitFlow(split)
+	victim.start()
 }
 
 // killCommand runs brokerctl, and kills it as soon as it has had an effect.

@@ -39,7 +39,7 @@ func showMigration(m *adminv1.Migration) *object {
 	return obj("phase", phase, "from", m.GetFrom(), "version", m.GetVersion(), "vhosts", m.GetVhosts(), "node", m.GetNode(),
 		"surveyed", m.GetSurveyed().AsTime().UnixMilli(), "error", m.GetError(), "left", m.GetLeft(), "moved", m.GetMoved(),
 		"returned", m.GetReturned(), "here", m.GetHere(), "obstacles", m.GetObstacles(), "warnings", m.GetWarnings(),
-		"queue_count", m.GetQueueCount(), "client_count", m.GetClientCount(), "queues", queues, "clients", clients)
+		"queue_count", m.GetQueueCount(), "client_count", m.GetClientCount(), "queues", queues, "clients", clients, "back", m.GetBack())
 }
 
 func showPlan(p *adminv1.MigrationPlan) *object {
@@ -54,7 +54,13 @@ func showPlan(p *adminv1.MigrationPlan) *object {
 
 func (c *call) migrationOptions() (*adminv1.MigrationOptions, error) {
 	f := c.fields("from")
-	o := &adminv1.MigrationOptions{From: f.text("from"), Ca: f.text("ca"), Quorum: f.text("quorum"),
+	o := f.migrationOptions("from")
+	return o, f.err
+}
+
+// migrationOptions takes RabbitMQ's URL from the field of the given name.
+func (f *fields) migrationOptions(url string) *adminv1.MigrationOptions {
+	o := &adminv1.MigrationOptions{From: f.text(url), Ca: f.text("ca"), Quorum: f.text("quorum"),
 		AcceptDifferences: f.flag("accept_differences")}
 	if f.has("amqp") {
 		o.Amqp = f.tags("amqp")
@@ -65,7 +71,7 @@ func (c *call) migrationOptions() (*adminv1.MigrationOptions, error) {
 	if f.has("prefetch") {
 		o.Prefetch = uint32(min(uint64(f.number("prefetch")), 1<<31)) // the admin API names the limit
 	}
-	return o, f.err
+	return o
 }
 
 func planMigration(c *call) (any, error) {
@@ -83,6 +89,17 @@ func startMigration(c *call) (any, error) {
 		return nil, err
 	}
 	r, err := c.migrations().StartMigration(c.ctx(), &adminv1.StartMigrationRequest{Migration: o})
+	return showPlan(r.GetPlan()), err
+}
+
+func migrateBack(c *call) (any, error) {
+	f := c.fields()
+	request := &adminv1.MigrateBackRequest{Migration: f.migrationOptions("to"), DryRun: f.flag("dry_run"),
+		RestartDelays: f.flag("restart_delays"), IgnoreIdleClients: f.flag("ignore_idle_clients")}
+	if f.err != nil {
+		return nil, f.err
+	}
+	r, err := c.migrations().MigrateBack(c.ctx(), request)
 	return showPlan(r.GetPlan()), err
 }
 

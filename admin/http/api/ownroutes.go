@@ -70,6 +70,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/migration", monitoring, getMigration, "the migration from RabbitMQ: what is left, what has moved, who is connected; ?max_queues=", false},
 	{"POST", "brokerd/migration/plan", administrator, planMigration, `what a start would do: {"from": "http://USER:PASSWORD@HOST:15672", "vhosts": [], "quorum": "", "amqp": [], "ca": "", "prefetch": 256}`, false},
 	{"POST", "brokerd/migration/start", administrator, startMigration, "imports the definitions and starts to move messages; the same body", false},
+	{"POST", "brokerd/migration/back", administrator, migrateBack, `gives a RabbitMQ the definitions, and begins to move all messages there: {"to": "http://USER:PASSWORD@HOST:15672", "vhosts": [], "dry_run": false}`, false},
 	{"POST", "brokerd/migration/finish", administrator, finishMigration, `begins to drain RabbitMQ: {"restart_delays": false, "ignore_idle_clients": false, "only_chosen": false}`, false},
 	{"POST", "brokerd/migration/abort", administrator, abortMigration, `begins to move messages back; the same body, or {"force": true}`, false},
 

@@ -223,7 +223,9 @@ type Migration struct {
 	// Number of queues, including those beyond the limit of the request.
 	QueueCount uint64 `protobuf:"varint,16,opt,name=queue_count,json=queueCount,proto3" json:"queue_count,omitempty"`
 	// Number of connections to RabbitMQ.
-	ClientCount   uint64 `protobuf:"varint,17,opt,name=client_count,json=clientCount,proto3" json:"client_count,omitempty"`
+	ClientCount uint64 `protobuf:"varint,17,opt,name=client_count,json=clientCount,proto3" json:"client_count,omitempty"`
+	// The abort is that of MigrateBack.
+	Back          bool `protobuf:"varint,18,opt,name=back,proto3" json:"back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -375,6 +377,13 @@ func (x *Migration) GetClientCount() uint64 {
 		return x.ClientCount
 	}
 	return 0
+}
+
+func (x *Migration) GetBack() bool {
+	if x != nil {
+		return x.Back
+	}
+	return false
 }
 
 // MigrationQueue is a queue at both brokers.
@@ -719,7 +728,7 @@ type MigrationDifference struct {
 	Loss string `protobuf:"bytes,5,opt,name=loss,proto3" json:"loss,omitempty"`
 	// The most of its counted messages that it discards without an act of a consumer.
 	Discarded uint64 `protobuf:"varint,6,opt,name=discarded,proto3" json:"discarded,omitempty"`
-	// Its messages stay at RabbitMQ until the difference is accepted or removed.
+	// Its messages stay at RabbitMQ until the difference is accepted or removed. MigrateBack refuses to begin until then.
 	Held          bool `protobuf:"varint,7,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1183,7 +1192,7 @@ func (x *EndMigrationRequest) GetAcceptDifferences() bool {
 // EndMigrationResponse confirms the request.
 type EndMigrationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What a forced abort could not remove from RabbitMQ.
+	// What an abort changes or leaves here, or what a forced one could not remove from RabbitMQ.
 	Warnings      []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1226,6 +1235,125 @@ func (x *EndMigrationResponse) GetWarnings() []string {
 	return nil
 }
 
+// MigrateBackRequest moves this cluster to a RabbitMQ.
+type MigrateBackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// RabbitMQ, and the virtual hosts of this cluster; quorum must be empty. Without from, both are those of the running migration.
+	Migration *MigrationOptions `protobuf:"bytes,1,opt,name=migration,proto3" json:"migration,omitempty"`
+	// Only return the plan.
+	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// As in EndMigrationRequest.
+	RestartDelays bool `protobuf:"varint,3,opt,name=restart_delays,json=restartDelays,proto3" json:"restart_delays,omitempty"`
+	// As in EndMigrationRequest.
+	IgnoreIdleClients bool `protobuf:"varint,4,opt,name=ignore_idle_clients,json=ignoreIdleClients,proto3" json:"ignore_idle_clients,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *MigrateBackRequest) Reset() {
+	*x = MigrateBackRequest{}
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MigrateBackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MigrateBackRequest) ProtoMessage() {}
+
+func (x *MigrateBackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MigrateBackRequest.ProtoReflect.Descriptor instead.
+func (*MigrateBackRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *MigrateBackRequest) GetMigration() *MigrationOptions {
+	if x != nil {
+		return x.Migration
+	}
+	return nil
+}
+
+func (x *MigrateBackRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *MigrateBackRequest) GetRestartDelays() bool {
+	if x != nil {
+		return x.RestartDelays
+	}
+	return false
+}
+
+func (x *MigrateBackRequest) GetIgnoreIdleClients() bool {
+	if x != nil {
+		return x.IgnoreIdleClients
+	}
+	return false
+}
+
+// MigrateBackResponse reports the beginning of the way back.
+type MigrateBackResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What carries over to RabbitMQ. left_out names each feature that it lacks, and the losses of differences are those at RabbitMQ.
+	Plan          *MigrationPlan `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MigrateBackResponse) Reset() {
+	*x = MigrateBackResponse{}
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MigrateBackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MigrateBackResponse) ProtoMessage() {}
+
+func (x *MigrateBackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MigrateBackResponse.ProtoReflect.Descriptor instead.
+func (*MigrateBackResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *MigrateBackResponse) GetPlan() *MigrationPlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
 var File_proto_admin_v1_migration_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_migration_proto_rawDesc = "" +
@@ -1238,7 +1366,7 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\x06vhosts\x18\x04 \x03(\tR\x06vhosts\x12\x16\n" +
 	"\x06quorum\x18\x05 \x01(\tR\x06quorum\x12\x1a\n" +
 	"\bprefetch\x18\x06 \x01(\rR\bprefetch\x12-\n" +
-	"\x12accept_differences\x18\a \x01(\bR\x11acceptDifferences\"\xba\x04\n" +
+	"\x12accept_differences\x18\a \x01(\bR\x11acceptDifferences\"\xce\x04\n" +
 	"\tMigration\x126\n" +
 	"\x05phase\x18\x01 \x01(\x0e2 .brokerd.admin.v1.MigrationPhaseR\x05phase\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x18\n" +
@@ -1258,7 +1386,8 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\bwarnings\x18\x0f \x03(\tR\bwarnings\x12\x1f\n" +
 	"\vqueue_count\x18\x10 \x01(\x04R\n" +
 	"queueCount\x12!\n" +
-	"\fclient_count\x18\x11 \x01(\x04R\vclientCount\"\xd0\x02\n" +
+	"\fclient_count\x18\x11 \x01(\x04R\vclientCount\x12\x12\n" +
+	"\x04back\x18\x12 \x01(\bR\x04back\"\xd0\x02\n" +
 	"\x0eMigrationQueue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1322,19 +1451,27 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"onlyChosen\x12-\n" +
 	"\x12accept_differences\x18\x06 \x01(\bR\x11acceptDifferences\"2\n" +
 	"\x14EndMigrationResponse\x12\x1a\n" +
-	"\bwarnings\x18\x01 \x03(\tR\bwarnings*\xc6\x01\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"\xc6\x01\n" +
+	"\x12MigrateBackRequest\x12@\n" +
+	"\tmigration\x18\x01 \x01(\v2\".brokerd.admin.v1.MigrationOptionsR\tmigration\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12%\n" +
+	"\x0erestart_delays\x18\x03 \x01(\bR\rrestartDelays\x12.\n" +
+	"\x13ignore_idle_clients\x18\x04 \x01(\bR\x11ignoreIdleClients\"J\n" +
+	"\x13MigrateBackResponse\x123\n" +
+	"\x04plan\x18\x01 \x01(\v2\x1f.brokerd.admin.v1.MigrationPlanR\x04plan*\xc6\x01\n" +
 	"\x0eMigrationPhase\x12\x1f\n" +
 	"\x1bMIGRATION_PHASE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17MIGRATION_PHASE_RUNNING\x10\x01\x12\x1d\n" +
 	"\x19MIGRATION_PHASE_FINISHING\x10\x02\x12\x1c\n" +
 	"\x18MIGRATION_PHASE_FINISHED\x10\x03\x12\x1c\n" +
 	"\x18MIGRATION_PHASE_ABORTING\x10\x04\x12\x1b\n" +
-	"\x17MIGRATION_PHASE_ABORTED\x10\x052\x97\x03\n" +
+	"\x17MIGRATION_PHASE_ABORTED\x10\x052\xf3\x03\n" +
 	"\x10MigrationService\x12`\n" +
 	"\rPlanMigration\x12&.brokerd.admin.v1.PlanMigrationRequest\x1a'.brokerd.admin.v1.PlanMigrationResponse\x12c\n" +
 	"\x0eStartMigration\x12'.brokerd.admin.v1.StartMigrationRequest\x1a(.brokerd.admin.v1.StartMigrationResponse\x12]\n" +
 	"\fGetMigration\x12%.brokerd.admin.v1.GetMigrationRequest\x1a&.brokerd.admin.v1.GetMigrationResponse\x12]\n" +
-	"\fEndMigration\x12%.brokerd.admin.v1.EndMigrationRequest\x1a&.brokerd.admin.v1.EndMigrationResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
+	"\fEndMigration\x12%.brokerd.admin.v1.EndMigrationRequest\x1a&.brokerd.admin.v1.EndMigrationResponse\x12Z\n" +
+	"\vMigrateBack\x12$.brokerd.admin.v1.MigrateBackRequest\x1a%.brokerd.admin.v1.MigrateBackResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_proto_admin_v1_migration_proto_rawDescOnce sync.Once
@@ -1349,7 +1486,7 @@ func file_proto_admin_v1_migration_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_migration_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_migration_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_proto_admin_v1_migration_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_proto_admin_v1_migration_proto_goTypes = []any{
 	(MigrationPhase)(0),            // 0: brokerd.admin.v1.MigrationPhase
 	(*MigrationOptions)(nil),       // 1: brokerd.admin.v1.MigrationOptions
@@ -1366,35 +1503,41 @@ var file_proto_admin_v1_migration_proto_goTypes = []any{
 	(*GetMigrationResponse)(nil),   // 12: brokerd.admin.v1.GetMigrationResponse
 	(*EndMigrationRequest)(nil),    // 13: brokerd.admin.v1.EndMigrationRequest
 	(*EndMigrationResponse)(nil),   // 14: brokerd.admin.v1.EndMigrationResponse
-	nil,                            // 15: brokerd.admin.v1.MigrationPlan.DefinitionsEntry
-	(*timestamppb.Timestamp)(nil),  // 16: google.protobuf.Timestamp
+	(*MigrateBackRequest)(nil),     // 15: brokerd.admin.v1.MigrateBackRequest
+	(*MigrateBackResponse)(nil),    // 16: brokerd.admin.v1.MigrateBackResponse
+	nil,                            // 17: brokerd.admin.v1.MigrationPlan.DefinitionsEntry
+	(*timestamppb.Timestamp)(nil),  // 18: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_migration_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Migration.phase:type_name -> brokerd.admin.v1.MigrationPhase
-	16, // 1: brokerd.admin.v1.Migration.surveyed:type_name -> google.protobuf.Timestamp
+	18, // 1: brokerd.admin.v1.Migration.surveyed:type_name -> google.protobuf.Timestamp
 	3,  // 2: brokerd.admin.v1.Migration.queues:type_name -> brokerd.admin.v1.MigrationQueue
 	4,  // 3: brokerd.admin.v1.Migration.clients:type_name -> brokerd.admin.v1.MigrationClient
 	2,  // 4: brokerd.admin.v1.MigrationPlan.source:type_name -> brokerd.admin.v1.Migration
-	15, // 5: brokerd.admin.v1.MigrationPlan.definitions:type_name -> brokerd.admin.v1.MigrationPlan.DefinitionsEntry
+	17, // 5: brokerd.admin.v1.MigrationPlan.definitions:type_name -> brokerd.admin.v1.MigrationPlan.DefinitionsEntry
 	6,  // 6: brokerd.admin.v1.MigrationPlan.differences:type_name -> brokerd.admin.v1.MigrationDifference
 	1,  // 7: brokerd.admin.v1.PlanMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
 	5,  // 8: brokerd.admin.v1.PlanMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
 	1,  // 9: brokerd.admin.v1.StartMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
 	5,  // 10: brokerd.admin.v1.StartMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
 	2,  // 11: brokerd.admin.v1.GetMigrationResponse.migration:type_name -> brokerd.admin.v1.Migration
-	7,  // 12: brokerd.admin.v1.MigrationService.PlanMigration:input_type -> brokerd.admin.v1.PlanMigrationRequest
-	9,  // 13: brokerd.admin.v1.MigrationService.StartMigration:input_type -> brokerd.admin.v1.StartMigrationRequest
-	11, // 14: brokerd.admin.v1.MigrationService.GetMigration:input_type -> brokerd.admin.v1.GetMigrationRequest
-	13, // 15: brokerd.admin.v1.MigrationService.EndMigration:input_type -> brokerd.admin.v1.EndMigrationRequest
-	8,  // 16: brokerd.admin.v1.MigrationService.PlanMigration:output_type -> brokerd.admin.v1.PlanMigrationResponse
-	10, // 17: brokerd.admin.v1.MigrationService.StartMigration:output_type -> brokerd.admin.v1.StartMigrationResponse
-	12, // 18: brokerd.admin.v1.MigrationService.GetMigration:output_type -> brokerd.admin.v1.GetMigrationResponse
-	14, // 19: brokerd.admin.v1.MigrationService.EndMigration:output_type -> brokerd.admin.v1.EndMigrationResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	1,  // 12: brokerd.admin.v1.MigrateBackRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
+	5,  // 13: brokerd.admin.v1.MigrateBackResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
+	7,  // 14: brokerd.admin.v1.MigrationService.PlanMigration:input_type -> brokerd.admin.v1.PlanMigrationRequest
+	9,  // 15: brokerd.admin.v1.MigrationService.StartMigration:input_type -> brokerd.admin.v1.StartMigrationRequest
+	11, // 16: brokerd.admin.v1.MigrationService.GetMigration:input_type -> brokerd.admin.v1.GetMigrationRequest
+	13, // 17: brokerd.admin.v1.MigrationService.EndMigration:input_type -> brokerd.admin.v1.EndMigrationRequest
+	15, // 18: brokerd.admin.v1.MigrationService.MigrateBack:input_type -> brokerd.admin.v1.MigrateBackRequest
+	8,  // 19: brokerd.admin.v1.MigrationService.PlanMigration:output_type -> brokerd.admin.v1.PlanMigrationResponse
+	10, // 20: brokerd.admin.v1.MigrationService.StartMigration:output_type -> brokerd.admin.v1.StartMigrationResponse
+	12, // 21: brokerd.admin.v1.MigrationService.GetMigration:output_type -> brokerd.admin.v1.GetMigrationResponse
+	14, // 22: brokerd.admin.v1.MigrationService.EndMigration:output_type -> brokerd.admin.v1.EndMigrationResponse
+	16, // 23: brokerd.admin.v1.MigrationService.MigrateBack:output_type -> brokerd.admin.v1.MigrateBackResponse
+	19, // [19:24] is the sub-list for method output_type
+	14, // [14:19] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_migration_proto_init() }
@@ -1408,7 +1551,7 @@ func file_proto_admin_v1_migration_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_migration_proto_rawDesc), len(file_proto_admin_v1_migration_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

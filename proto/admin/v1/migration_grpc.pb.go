@@ -23,6 +23,7 @@ const (
 	MigrationService_StartMigration_FullMethodName = "/brokerd.admin.v1.MigrationService/StartMigration"
 	MigrationService_GetMigration_FullMethodName   = "/brokerd.admin.v1.MigrationService/GetMigration"
 	MigrationService_EndMigration_FullMethodName   = "/brokerd.admin.v1.MigrationService/EndMigration"
+	MigrationService_MigrateBack_FullMethodName    = "/brokerd.admin.v1.MigrationService/MigrateBack"
 )
 
 // MigrationServiceClient is the client API for MigrationService service.
@@ -40,6 +41,9 @@ type MigrationServiceClient interface {
 	GetMigration(ctx context.Context, in *GetMigrationRequest, opts ...grpc.CallOption) (*GetMigrationResponse, error)
 	// EndMigration begins to finish or abort the migration, and returns at once. GetMigration shows when that is complete.
 	EndMigration(ctx context.Context, in *EndMigrationRequest, opts ...grpc.CallOption) (*EndMigrationResponse, error)
+	// MigrateBack gives a RabbitMQ this cluster's definitions, and begins to move all messages there. It needs no earlier migration, and
+	// can be repeated. GetMigration shows it as an abort.
+	MigrateBack(ctx context.Context, in *MigrateBackRequest, opts ...grpc.CallOption) (*MigrateBackResponse, error)
 }
 
 type migrationServiceClient struct {
@@ -90,6 +94,16 @@ func (c *migrationServiceClient) EndMigration(ctx context.Context, in *EndMigrat
 	return out, nil
 }
 
+func (c *migrationServiceClient) MigrateBack(ctx context.Context, in *MigrateBackRequest, opts ...grpc.CallOption) (*MigrateBackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MigrateBackResponse)
+	err := c.cc.Invoke(ctx, MigrationService_MigrateBack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MigrationServiceServer is the server API for MigrationService service.
 // All implementations must embed UnimplementedMigrationServiceServer
 // for forward compatibility.
@@ -105,6 +119,9 @@ type MigrationServiceServer interface {
 	GetMigration(context.Context, *GetMigrationRequest) (*GetMigrationResponse, error)
 	// EndMigration begins to finish or abort the migration, and returns at once. GetMigration shows when that is complete.
 	EndMigration(context.Context, *EndMigrationRequest) (*EndMigrationResponse, error)
+	// MigrateBack gives a RabbitMQ this cluster's definitions, and begins to move all messages there. It needs no earlier migration, and
+	// can be repeated. GetMigration shows it as an abort.
+	MigrateBack(context.Context, *MigrateBackRequest) (*MigrateBackResponse, error)
 	mustEmbedUnimplementedMigrationServiceServer()
 }
 
@@ -126,6 +143,9 @@ func (UnimplementedMigrationServiceServer) GetMigration(context.Context, *GetMig
 }
 func (UnimplementedMigrationServiceServer) EndMigration(context.Context, *EndMigrationRequest) (*EndMigrationResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EndMigration not implemented")
+}
+func (UnimplementedMigrationServiceServer) MigrateBack(context.Context, *MigrateBackRequest) (*MigrateBackResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MigrateBack not implemented")
 }
 func (UnimplementedMigrationServiceServer) mustEmbedUnimplementedMigrationServiceServer() {}
 func (UnimplementedMigrationServiceServer) testEmbeddedByValue()                          {}
@@ -220,6 +240,24 @@ func _MigrationService_EndMigration_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MigrationService_MigrateBack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MigrateBackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MigrationServiceServer).MigrateBack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MigrationService_MigrateBack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MigrationServiceServer).MigrateBack(ctx, req.(*MigrateBackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MigrationService_ServiceDesc is the grpc.ServiceDesc for MigrationService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -242,6 +280,10 @@ var MigrationService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EndMigration",
 			Handler:    _MigrationService_EndMigration_Handler,
+		},
+		{
+			MethodName: "MigrateBack",
+			Handler:    _MigrationService_MigrateBack_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -18,7 +18,7 @@ import (
 )
 
 var MigrateCommand = noun("migrate", "migration", "Move from a running RabbitMQ, one application at a time",
-	migratePlan, migrateStart, migrateStatus, migrateFinish, migrateAbort)
+	migratePlan, migrateStart, migrateStatus, migrateFinish, migrateAbort, migrateBack)
 
 const (
 	// maxAuthorities bounds the file of --from-ca in bytes.
@@ -32,39 +32,64 @@ func (c *Call) migrations() adminv1.MigrationServiceClient {
 }
 
 func sourceFlags(fs *pflag.FlagSet) {
-	fs.String("from", "", "RabbitMQ's management listener and an administrator, http://USER@HOST:15672")
-	fs.String("from-password-file", "", "file with that user's password (or in the URL, BROKERCTL_FROM_PASSWORD or a prompt)")
-	fs.String("from-ca", "", "file with the CAs to trust for https and amqps, PEM (default: the nodes' system CAs)")
-	fs.StringArray("amqp", nil, "RabbitMQ's AMQP listener, amqp[s]://HOST:PORT; repeat it for several nodes (default: the host of --from)")
-	fs.StringSlice("vhosts", nil, "virtual hosts to migrate, a,b,c (default: --vhost if given, or all)")
+	rabbitFlags(fs, "from")
 	fs.String("quorum", "", "make quorum queues of durable classic queues: all or mirrored")
-	fs.Uint64("prefetch", 0, "maximum messages in flight per queue, which a crash may repeat (default: 256)")
+	prefetchFlag(fs)
 	acceptDifferencesFlag(fs)
+}
+
+// rabbitFlags adds the flags that lead to RabbitMQ. flag is the one with its URL: from or to.
+func rabbitFlags(fs *pflag.FlagSet, flag string) {
+	fs.String(flag, "", "RabbitMQ's management listener and an administrator, http://USER@HOST:15672")
+	fs.String(flag+"-password-file", "", "file with that user's password (or in the URL, "+passwordVariable(flag)+" or a prompt)")
+	fs.String(flag+"-ca", "", "file with the CAs to trust for https and amqps, PEM (default: the nodes' system CAs)")
+	fs.StringArray("amqp", nil, "RabbitMQ's AMQP listener, amqp[s]://HOST:PORT; repeat it for several nodes (default: the host of --"+flag+")")
+	fs.StringSlice("vhosts", nil, "virtual hosts to migrate, a,b,c (default: --vhost if given, or all)")
+}
+
+func passwordVariable(flag string) string { return "BROKERCTL_" + strings.ToUpper(flag) + "_PASSWORD" }
+
+func prefetchFlag(fs *pflag.FlagSet) {
+	fs.Uint64("prefetch", 0, "maximum messages in flight per queue, which a crash may repeat (default: 256)")
 }
 
 func acceptDifferencesFlag(fs *pflag.FlagSet) {
 	fs.Bool("accept-differences", false, "also move the messages of queues whose settings here may discard what RabbitMQ keeps")
 }
 
-func (c *Call) migrationOptions() (_ *adminv1.MigrationOptions, err error) {
+func (c *Call) migrationOptions() (*adminv1.MigrationOptions, error) {
+	o, err := c.rabbitOptions("from")
+	if err == nil {
+		o.From, err = c.rabbitURL("from")
+	}
+	return o, err
+}
+
+// rabbitOptions returns all options but the URL.
+func (c *Call) rabbitOptions(flag string) (*adminv1.MigrationOptions, error) {
 	o := &adminv1.MigrationOptions{Amqp: c.list("amqp"), Quorum: c.Text("quorum"), Prefetch: uint32(min(c.Number("prefetch"), math.MaxUint32))}
 	o.AcceptDifferences = c.Bool("accept-differences")
 	if o.Vhosts, _ = c.Cmd.Flags().GetStringSlice("vhosts"); c.Changed("vhost") {
 		o.Vhosts = append(o.Vhosts, c.VHost)
 	}
-	if file := c.Text("from-ca"); file != "" {
+	if file := c.Text(flag + "-ca"); file != "" {
 		pem, err := c.ReadFile(file, maxAuthorities)
 		if err != nil {
 			return nil, err
 		}
 		o.Ca = strings.ToValidUTF8(string(pem), "")
 	}
-	from, err := url.Parse(c.Text("from"))
+	return o, nil
+}
+
+// rabbitURL returns the URL of a flag with its password.
+func (c *Call) rabbitURL(flag string) (string, error) {
+	from, err := url.Parse(c.Text(flag))
 	if err != nil || from.User == nil { // the error would quote the password
-		return nil, Usagef("name RabbitMQ's management listener and an administrator, percent-encoded: --from http://USER@HOST:15672")
+		return "", Usagef("name RabbitMQ's management listener and an administrator, percent-encoded: --%s http://USER@HOST:15672", flag)
 	}
 	password, given := from.User.Password()
-	switch file, variable := c.Text("from-password-file"), os.Getenv("BROKERCTL_FROM_PASSWORD"); {
+	switch file, variable := c.Text(flag+"-password-file"), os.Getenv(passwordVariable(flag)); {
 	case file != "":
 		password, err = readSecretFile(c.Cmd, file)
 	case given:
@@ -73,11 +98,10 @@ func (c *Call) migrationOptions() (_ *adminv1.MigrationOptions, err error) {
 	case Terminal(c.Cmd.InOrStdin()):
 		password, err = PromptSecret(c.Cmd, fmt.Sprintf("Password of %s at RabbitMQ: ", from.User.Username()))
 	default:
-		err = Usagef("there is no password for %q: set BROKERCTL_FROM_PASSWORD or name a file with --from-password-file", from.User.Username())
+		err = Usagef("there is no password for %q: set %s or name a file with --%s-password-file", from.User.Username(), passwordVariable(flag), flag)
 	}
 	from.User = url.UserPassword(from.User.Username(), password)
-	o.From = from.String()
-	return o, err
+	return from.String(), err
 }
 
 var migratePlan = Verb{
@@ -153,10 +177,14 @@ var migrateStatus = Verb{
 }
 
 func endFlags(fs *pflag.FlagSet) {
+	drainFlags(fs)
+	sameSourceFlag(fs)
+}
+
+func drainFlags(fs *pflag.FlagSet) {
 	fs.Var(new(Duration(30*time.Second)), "wait", "give up waiting after this time without progress")
 	fs.Bool("restart-delays", false, "also move the messages that wait in retry queues; their delays start over")
 	fs.Bool("ignore-idle-clients", false, "do not wait for clients that have not published, and drain the queues that they consume")
-	sameSourceFlag(fs)
 }
 
 var migrateFinish = Verb{
@@ -176,7 +204,8 @@ var migrateFinish = Verb{
 var migrateAbort = Verb{
 	Use: "abort", Short: "Move the messages back to RabbitMQ, and end the migration",
 	Long: "abort is finish in the other direction: it succeeds when the migrated queues here are empty and their virtual hosts have no\n" +
-		"client. The imported definitions stay.",
+		"client. It hands back the shovels that came from RabbitMQ, and names what only migrate back would carry. The imported\n" +
+		"definitions stay.",
 	Example: "brokerctl migrate abort\nbrokerctl migrate abort --force",
 	Flags: func(fs *pflag.FlagSet) {
 		endFlags(fs)

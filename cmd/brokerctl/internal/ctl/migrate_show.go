@@ -62,7 +62,7 @@ func migrationObject(m *adminv1.Migration) output.Object {
 		{Name: "error", Value: m.GetError()}, {Name: "left", Value: m.GetLeft()}, {Name: "moved", Value: m.GetMoved()},
 		{Name: "returned", Value: m.GetReturned()}, {Name: "here", Value: m.GetHere()}, {Name: "obstacles", Value: m.GetObstacles()},
 		{Name: "warnings", Value: m.GetWarnings()}, {Name: "queues", Value: migrationQueueColumns.Objects(m.GetQueues())},
-		{Name: "clients", Value: migrationClientColumns.Objects(m.GetClients())},
+		{Name: "clients", Value: migrationClientColumns.Objects(m.GetClients())}, {Name: "back", Value: m.GetBack()},
 	}
 }
 
@@ -93,7 +93,7 @@ func (p *prose) clients(m *adminv1.Migration) {
 	p.list(fmt.Sprintf("Clients connected to RabbitMQ (%d)", m.GetClientCount()), items)
 }
 
-func (p *prose) differences(list []*adminv1.MigrationDifference) {
+func (p *prose) differences(list []*adminv1.MigrationDifference, ifHeld string) {
 	byHeld := make(map[bool][]string)
 	for _, d := range list {
 		item := fmt.Sprintf("%s '%s' in vhost '%s': %s", d.GetKind(), d.GetName(), d.GetVhost(), d.GetText())
@@ -103,7 +103,7 @@ func (p *prose) differences(list []*adminv1.MigrationDifference) {
 		byHeld[d.GetHeld()] = append(byHeld[d.GetHeld()], item)
 	}
 	p.list("Settings that differ", byHeld[false])
-	p.list("Settings that differ, so the messages stay at RabbitMQ until start or finish gets --accept-differences", byHeld[true])
+	p.list("Settings that differ, so "+ifHeld, byHeld[true])
 }
 
 func (p *prose) print(w io.Writer) error {
@@ -111,35 +111,44 @@ func (p *prose) print(w io.Writer) error {
 	return WriteProblem(err)
 }
 
+func definitionCounts(plan *adminv1.MigrationPlan) (list []string) {
+	for _, kind := range slices.Sorted(maps.Keys(plan.GetDefinitions())) {
+		list = append(list, fmt.Sprintf("%s: %d", kind, plan.GetDefinitions()[kind]))
+	}
+	return list
+}
+
+// amounts adds up a count of the queues for each virtual host.
+func amounts(m *adminv1.Migration, count func(*adminv1.MigrationQueue) uint64) (list []string) {
+	messages, queues := make(map[string]uint64), make(map[string]int)
+	for _, q := range m.GetQueues() {
+		messages[q.GetVhost()] += count(q)
+		queues[q.GetVhost()]++
+	}
+	for _, vhost := range m.GetVhosts() {
+		list = append(list, fmt.Sprintf("vhost '%s': %d messages in %d queues", vhost, messages[vhost], queues[vhost]))
+	}
+	return list
+}
+
 func (c *Call) showMigrationPlan(plan *adminv1.MigrationPlan, last string) error {
 	m := plan.GetSource()
 	var definitions output.Object
-	var counts []string
 	for _, kind := range slices.Sorted(maps.Keys(plan.GetDefinitions())) {
 		definitions = append(definitions, output.Member{Name: kind, Value: plan.GetDefinitions()[kind]})
-		counts = append(counts, fmt.Sprintf("%s: %d", kind, plan.GetDefinitions()[kind]))
 	}
 	if c.Format != output.Table {
 		return c.Show(output.Object{{Name: "definitions", Value: definitions}, {Name: "left_out", Value: plan.GetLeftOut()},
 			{Name: "notes", Value: plan.GetNotes()}, {Name: "bytes", Value: plan.GetBytes()}, {Name: "source", Value: migrationObject(m)},
 			{Name: "differences", Value: migrationDifferenceColumns.Objects(plan.GetDifferences())}})
 	}
-	left, queues := make(map[string]uint64), make(map[string]int)
-	for _, q := range m.GetQueues() {
-		left[q.GetVhost()] += q.GetLeft()
-		queues[q.GetVhost()]++
-	}
-	var amounts []string
-	for _, vhost := range m.GetVhosts() {
-		amounts = append(amounts, fmt.Sprintf("vhost '%s': %d messages in %d queues", vhost, left[vhost], queues[vhost]))
-	}
 	var p prose
-	p.list(fmt.Sprintf("Carries over from RabbitMQ %s at %s", m.GetVersion(), m.GetFrom()), counts)
+	p.list(fmt.Sprintf("Carries over from RabbitMQ %s at %s", m.GetVersion(), m.GetFrom()), definitionCounts(plan))
 	p.list("Does not carry over", plan.GetLeftOut())
 	p.list("Notes", plan.GetNotes())
-	p.differences(plan.GetDifferences())
+	p.differences(plan.GetDifferences(), "the messages stay at RabbitMQ until start or finish gets --accept-differences")
 	p.clients(m)
-	p.list(fmt.Sprintf("To move (about %.1f MB, without streams)", float64(plan.GetBytes())/1e6), amounts)
+	p.list(fmt.Sprintf("To move (about %.1f MB, without streams)", float64(plan.GetBytes())/1e6), amounts(m, (*adminv1.MigrationQueue).GetLeft))
 	p.line("%s", last)
 	return p.print(c.Out)
 }
@@ -176,6 +185,10 @@ func (c *Call) showMigration(w io.Writer, m *adminv1.Migration) error {
 	p.clients(m)
 	p.list("Problems", problems)
 	p.list("Waiting, because", m.GetObstacles())
+	if m.GetBack() {
+		p.wayBack(m)
+		return p.print(w)
+	}
 	p.line("The migration from %s is %s: %d messages moved here, %d returned.", m.GetFrom(), migrationPhase(m), m.GetMoved(), m.GetReturned())
 	if m.GetSurveyed() != nil {
 		p.line("%d messages and %d clients are left at RabbitMQ. Node %s does the work.", m.GetLeft(), m.GetClientCount(), m.GetNode())

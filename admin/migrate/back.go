@@ -1,0 +1,166 @@
+package migrate
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// Back gives RabbitMQ the definitions of this cluster, and starts the job as an abort in which every
+// queue takes part. It can be repeated after any failure.
+func (s *Service) Back(ctx context.Context, r *adminv1.MigrateBackRequest) (*adminv1.MigrationPlan, error) {
+	if err := s.broker.State().RequireNodes(meta.FeatureWayBack); err != nil {
+		return nil, err
+	}
+	s.starting.Lock()
+	defer s.starting.Unlock()
+	before := specIn(s.broker.State())
+	if before.Trial != nil {
+		return nil, errTrial
+	}
+	if before.Back && before.Phase == aborted && r.GetMigration().GetFrom() == "" { // it has ended since the last call
+		return &adminv1.MigrationPlan{Source: before.describe()}, nil
+	}
+	sp, err := backSpec(r, before)
+	if err != nil {
+		return nil, err
+	}
+	sp.revision, sp.ID = before.revision, s.idAfter(before)
+	api := sp.management()
+	defer api.close()
+	p, err := s.planBack(ctx, sp, before, api)
+	if err != nil {
+		return nil, err
+	}
+	if r.GetDryRun() {
+		return p.MigrationPlan, nil
+	}
+	if i := slices.IndexFunc(p.Differences, (*adminv1.MigrationDifference).GetHeld); i >= 0 {
+		d := p.Differences[i]
+		return nil, fmt.Errorf("nothing was changed, because RabbitMQ may discard messages of queue %s: %s; "+
+			"migrate back --dry-run lists all differences, and --accept-differences accepts them", name{d.GetVhost(), d.GetName()}, d.GetText())
+	}
+	known, err := s.furnish(ctx, p, api, before.Login)
+	if err == nil {
+		update := sp.update()
+		update.Seen = known.encode()
+		if !before.active() {
+			update.Progress = encodeProgress(sp.describe(), nil)
+		}
+		err = s.commit(ctx, update)
+	}
+	if err != nil {
+		if !Active(s.broker.State()) {
+			err = errors.Join(err, dismiss(ctx, api, sp))
+		}
+		return nil, err
+	}
+	s.log.Info("going back to RabbitMQ", "to", sp.From, "vhosts", sp.VHosts)
+	p.LeftOut = append(p.LeftOut, s.handOver(ctx, api, p.shovels)...)
+	return p.MigrationPlan, nil
+}
+
+// backSpec takes RabbitMQ's address and the vhosts from the running migration if r names no address.
+func backSpec(r *adminv1.MigrateBackRequest, before *spec) (sp *spec, err error) {
+	o := r.GetMigration()
+	switch {
+	case o.GetQuorum() != "":
+		return nil, invalid("quorum", "none on the way back")
+	case o.GetFrom() != "":
+		if sp, err = parseOptions(o); err != nil {
+			return nil, err
+		}
+	case !before.active(), len(o.GetAmqp()) > 0, o.GetCa() != "", o.GetPrefetch() > 0:
+		return nil, invalid("to", "the URL of RabbitMQ's management listener with a login, unless a running migration supplies all options")
+	default:
+		sp = &spec{From: before.From, AMQP: before.AMQP, CA: before.CA, Login: before.Login, Prefetch: before.Prefetch,
+			VHosts: slices.Concat(before.VHosts, o.GetVhosts()), accepts: o.GetAcceptDifferences()}
+	}
+	sp.Phase, sp.Back = aborting, true
+	sp.RestartDelays, sp.IgnoreIdleClients = r.GetRestartDelays(), r.GetIgnoreIdleClients()
+	if before.active() { // consumers that are still here must not release what it holds at RabbitMQ
+		sp.Holds, sp.Accepted = before.Holds, slices.Clone(before.Accepted)
+	}
+	return sp, nil
+}
+
+// furnish creates the plan's definitions at RabbitMQ, and returns the objects that the job need not copy.
+func (s *Service) furnish(ctx context.Context, p *backPlan, api *management, inUse login) (seen, error) {
+	if err := api.define(ctx, p.vhosts...); err != nil {
+		return nil, err
+	}
+	if err := s.gainAccess(ctx, p.plan, api, inUse); err != nil {
+		return nil, err
+	}
+	if err := api.define(ctx, p.rules...); err != nil {
+		return nil, err
+	}
+	// The topology goes over AMQP, as in the job, which keeps the types of arguments.
+	own, r := p.spec.management(), s.newRunner(p.spec)
+	defer own.close()
+	defer r.pool.close()
+	if err := r.survey(ctx, own); err != nil {
+		return nil, err
+	}
+	r.seen = seen{}
+	for id := range r.surveys[there].objects(p.spec.chosen) {
+		r.seen[id] = false
+	}
+	earlier := decodeSeen(s.broker.State().Migration().Seen)
+	for n, q := range r.surveys[here].queues {
+		if !earlier.fromRabbit(object{name: n}) {
+			r.seen[nativeID(n)] = false
+		}
+		if q.stream() && r.surveys[there].queues[n] == nil {
+			if err := r.pairs[n].startOver(ctx); err != nil {
+				return nil, fmt.Errorf("stream %s: %w", n, err)
+			}
+		}
+	}
+	r.mirror(ctx)
+	for _, id := range slices.Sorted(maps.Keys(r.failures)) {
+		p.leaveOut("%s", text(r.failures[id].text))
+	}
+	return r.seen, ctx.Err()
+}
+
+// define imports entries one by one, so that a refusal names its object.
+func (m *management) define(ctx context.Context, entries ...definitions.Entry) error {
+	for _, e := range entries {
+		if err := m.call(ctx, http.MethodPost, "definitions", json.RawMessage(e.File()), nil); err != nil {
+			if r, ok := errors.AsType[*refusal](err); ok && e.Parameter != nil {
+				return fmt.Errorf("RabbitMQ refuses %s with status %d: its log has the reason, which may quote a password", e.Object, r.status)
+			}
+			return fmt.Errorf("%s: %w", e.Object, err)
+		}
+	}
+	return nil
+}
+
+// handOver starts shovels at RabbitMQ and disables them here. It returns a sentence for each failure.
+// In between, the two share their source like any two consumers.
+func (s *Service) handOver(ctx context.Context, api *management, shovels []definitions.Entry) (failures []string) {
+	for _, e := range shovels {
+		p := s.broker.State().Parameter(e.Parameter.VHost, e.Parameter.Component, e.Parameter.Name)
+		if p == nil {
+			continue
+		}
+		err := api.define(ctx, e)
+		if err == nil {
+			_, err = s.broker.Admin().PutParameter(cluster.HoldBack(ctx), *p)
+		}
+		if err != nil {
+			failures = append(failures, text(fmt.Sprintf("%s still runs here: %v", e.Object, err)))
+		}
+	}
+	return failures
+}

@@ -1,0 +1,121 @@
+package migrate
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// compareBack reports the queues and exchanges that RabbitMQ will treat differently once it has the plan's
+// policies beside its own.
+func (p *backPlan) compareBack(policiesHere func(vhost string) *policy.Set) {
+	for _, vhost := range p.spec.VHosts {
+		local, remote := policiesHere(vhost), p.foresee(vhost)
+		for q := range p.state.QueuesIn(vhost) {
+			if q.Lasts(meta.ThroughExport) && !isOwn(q.Name) {
+				o := object{name: name{vhost, q.Name}}
+				kind, args := p.queueThere(q)
+				p.differ(o, policy.InForceOf(stored(q.Arguments), local.For(q.Name, q.Type)), remote(o, kind, args))
+			}
+		}
+		for x := range p.state.ExchangesIn(vhost) {
+			if mirrored(x.Name) {
+				o := object{name{vhost, x.Name}, true}
+				p.differ(o, policy.InForceOf(stored(x.Arguments), local.For(x.Name, policy.Exchange)), remote(o, policy.Exchange, p.exchangeThere(x)))
+			}
+		}
+	}
+}
+
+// foresee returns a function for the settings that RabbitMQ will apply in a vhost.
+func (p *backPlan) foresee(vhost string) func(o object, kind string, args wire.Table) policy.InForce {
+	book := &p.there.rules
+	layers := [2]map[string]*meta.Policy{{}, {}}
+	put := func(rule *meta.Policy) {
+		if rule != nil && rule.VHost == vhost {
+			layers[layerOf(rule)][rule.Name] = rule
+		}
+	}
+	for _, existing := range book.policies {
+		for _, rule := range existing {
+			put(rule)
+		}
+	}
+	for _, e := range p.rules {
+		put(e.Policy)
+	}
+	all := slices.AppendSeq(slices.Collect(maps.Values(layers[ordinary])), maps.Values(layers[operator]))
+	set := policy.Compile(slices.Values(all), false)
+	return func(o object, kind string, args wire.Table) policy.InForce {
+		now := book.live[o]
+		_, inForce := book.Resolve(args, policy.Given(kind,
+			layers[ordinary][book.Choose(set, false, o.Name, kind, now.Policy.value)],
+			layers[operator][book.Choose(set, true, o.Name, kind, now.OperatorPolicy.value)]))
+		return inForce
+	}
+}
+
+// queueThere returns the type and the arguments that q will have at RabbitMQ.
+func (p *backPlan) queueThere(q *meta.Queue) (kind string, args wire.Table) {
+	n := name{q.VHost, q.Name}
+	want, _ := p.target.Queue(*q)
+	has := p.there.queues[n]
+	if has == nil {
+		return want.Type, stored(want.Arguments)
+	}
+	compared := func(name string) bool { return name != "x-queue-type" && policy.QueueArgument(name) != nil }
+	if has.kind != want.Type || has.Durable != q.Durable || has.AutoDelete != q.AutoDelete || !agree(has.Arguments, stored(want.Arguments), compared) {
+		p.conflict("queue " + n.String())
+	}
+	return has.kind, has.Arguments
+}
+
+// exchangeThere returns the arguments that x will have at RabbitMQ.
+func (p *backPlan) exchangeThere(x *meta.Exchange) wire.Table {
+	n, args := name{x.VHost, x.Name}, stored(x.Arguments)
+	has := p.there.exchanges[n]
+	if has == nil {
+		return args
+	}
+	compared := func(name string) bool { return name == "alternate-exchange" }
+	sameFlags := has.Durable == x.Durable && has.AutoDelete == x.AutoDelete && has.Internal == x.Internal
+	if has.Type != x.Type || !sameFlags || !agree(has.Arguments, args, compared) {
+		p.conflict("exchange " + n.String())
+	}
+	return has.Arguments
+}
+
+func (p *backPlan) conflict(object string) {
+	p.lack(object, "what RabbitMQ has with other properties", "stays as it is there, and refuses the declaration that was made here")
+}
+
+// agree reports whether two declarations have the same values for the compared arguments.
+func agree(a, b wire.Table, compared func(name string) bool) bool {
+	show := func(t wire.Table) string {
+		return definitions.SortedJSON(slices.DeleteFunc(slices.Clone(t), func(f wire.Field) bool { return !compared(f.Name) }))
+	}
+	return show(a) == show(b)
+}
+
+// differ adds the difference of an object, if it has one. A possible loss needs the operator's consent.
+func (p *backPlan) differ(o object, local, remote policy.InForce) {
+	says := contrast(local, remote)
+	if len(says) == 0 {
+		return
+	}
+	d := &adminv1.MigrationDifference{Vhost: text(o.VHost), Kind: o.noun(), Name: text(o.Name), Text: text(strings.Join(says, "; "))}
+	p.Differences = append(p.Differences, d)
+	if keys := remote.Harsher(local); len(keys) > 0 {
+		d.Loss = "RabbitMQ may discard messages because of " + strings.Join(keys, " and ")
+		if p.spec.accepts {
+			p.spec.accept([]*adminv1.MigrationDifference{d})
+		}
+		d.Held = !slices.Contains(p.spec.Accepted, differenceID(d))
+	}
+}

@@ -1,0 +1,90 @@
+package migrate
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testmust"
+)
+
+func TestWayBackNeedsConsentToALoss(t *testing.T) {
+	t.Parallel()
+	s := newService(t)
+	for _, queue := range []string{"expiring", "poison", "changed"} {
+		_, _, err := s.broker.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: queue, Durable: true})
+		testmust.Succeed(t, err)
+	}
+	// RabbitMQ skips this policy for a classic queue, and with it the dead-letter exchange.
+	testmust.Succeed(t, s.putPolicies(t.Context(), []*meta.Policy{{VHost: "/", Name: "p", Pattern: "^poison",
+		Definition: []byte(`{"delivery-limit":3,"dead-letter-exchange":"dead"}`)}}))
+	api := rabbit3(t, map[string][]string{
+		"policies": {`"name":"old","pattern":"^expiring","definition":{"message-ttl":5}`},
+		"queues":   {`"name":"changed","arguments":{"x-max-priority":3}`}})
+	r := &adminv1.MigrateBackRequest{Migration: &adminv1.MigrationOptions{From: strings.Replace(api.base, "//", "//u:p@", 1)}}
+	if _, err := s.Back(t.Context(), r); err == nil || !strings.Contains(err.Error(), "--accept-differences") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	r.DryRun = true
+	for accepts, want := range map[bool][]string{false: {"expiring", "poison"}, true: nil} {
+		r.Migration.AcceptDifferences = accepts
+		p, err := s.Back(t.Context(), r)
+		testmust.Succeed(t, err)
+		var held []string
+		for _, d := range p.GetDifferences() {
+			if d.GetHeld() {
+				held = append(held, d.GetName())
+			}
+		}
+		if !slices.Equal(held, want) || !strings.Contains(strings.Join(p.GetLeftOut(), ""), "declaration that was made here: queue 'changed'") {
+			t.Errorf("held %q, want %q; left out %q", held, want, p.GetLeftOut())
+		}
+	}
+}
+
+func TestLinkIsOneObstacleWithItsName(t *testing.T) {
+	t.Parallel()
+	r := new(Service).newRunner(&spec{Phase: aborting})
+	r.surveys[here] = &survey{}
+	for _, connection := range []string{"local.17", "local.18"} {
+		r.surveys[here].clients = append(r.surveys[here].clients,
+			&adminv1.MigrationClient{Name: connection, Client: "Shovel archive", Protocol: "Direct 0-9-1"})
+	}
+	if got := r.obstacles(); len(got) != 1 || !strings.HasPrefix(got[0], "Shovel archive") {
+		t.Errorf("obstacles %q", got)
+	}
+}
+
+func TestReturnExchangesOutlastAnAbort(t *testing.T) {
+	t.Parallel()
+	for phase, deletions := range map[adminv1.MigrationPhase]int{aborted: 0, finished: 1} {
+		p, conn := &pool{spec: &spec{Phase: phase, VHosts: []string{"/"}}}, new(recordingConn)
+		p.slots.Store(lane{side: there, vhost: "/"}, newSlot(conn))
+		testmust.Succeed(t, p.deleteOwn(t.Context(), there, &survey{exchanges: map[name]*wire.ExchangeDeclare{{"/", ownPrefix + "1"}: {}}}))
+		if len(conn.calls) != deletions {
+			t.Errorf("%s: sent %v, want %d deletions", phase, conn.calls, deletions)
+		}
+	}
+}
+
+func TestPlanSaysWhatQuorumChanges(t *testing.T) {
+	t.Parallel()
+	p := &plan{MigrationPlan: new(adminv1.MigrationPlan), spec: &spec{Quorum: quorumAll}, there: &survey{}}
+	p.reviewQueues()
+	if notes := strings.Join(p.Notes, "\n"); !strings.Contains(notes, "delivery limit of 20") || !strings.Contains(notes, "classic_queues") {
+		t.Errorf("notes: %s", notes)
+	}
+}
+
+func TestRepeatedStartNamesTheFlagThatItEnds(t *testing.T) {
+	t.Parallel()
+	p := newPlan(&spec{Prefetch: 8})
+	p.reviewFlags(&spec{Phase: running, Quorum: quorumAll, Prefetch: 8})
+	if len(p.Notes) != 1 || !strings.Contains(p.Notes[0], "ends --quorum all") {
+		t.Errorf("notes: %q", p.Notes)
+	}
+}
