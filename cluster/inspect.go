@@ -147,6 +147,8 @@ func (b *Broker) EffectiveSettings(q *meta.Queue, x *meta.Exchange) (list []Sett
 			set.Ignored = "has no meaning here"
 		case q != nil && !validArgument(f.Name, args):
 			set.Ignored = "has an invalid value"
+		case q != nil && f.Name == argQueueType && f.Value.Str != q.Type:
+			set.Ignored = "the queue is now a " + q.Type + " queue"
 		}
 		shown[key] = set.Ignored == ""
 		list = append(list, set)
