@@ -108,6 +108,10 @@ func unconsumed(q *adminv1.Queue) string {
 	return whyUnused
 }
 
+// Overflow says how a queue has lately turned publishers away, or returns "". Why may name the
+// cause instead, such as a missing consumer.
+func Overflow(q *adminv1.Queue) string { return overflow(q.GetWaits()) }
+
 func overflow(w *adminv1.QueueWaits) string {
 	switch {
 	case w.GetBlocking():

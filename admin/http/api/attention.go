@@ -10,12 +10,18 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// mostAttention is how many running queues that need attention are listed.
-const mostAttention = 10
+// How many running queues that need attention are listed: by default, and at most.
+const (
+	usualAttention = 10
+	mostAttention  = 1000
+)
 
-// listAttention lists the queues that are down, and those with another diagnosis. Of the latter,
-// those that grow fastest come first, then those that lose most messages, then the longest.
+// listAttention lists the queues that are down, and those with another diagnosis, worst first.
 func listAttention(c *call) (any, error) {
+	count := uint32(usualAttention)
+	if err := c.numbers(map[string]*uint32{"count": &count}); err != nil {
+		return nil, err
+	}
 	var all []*adminv1.Queue
 	down, downCount := []*object{}, 0
 	queues := adminv1.NewQueueServiceClient(c.admin)
@@ -40,12 +46,8 @@ func listAttention(c *call) (any, error) {
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *adminv1.Queue) int {
-		s, t := a.GetTrend(), b.GetTrend()
-		return cmp.Or(cmp.Compare(max(t.GetGrowth(), 0), max(s.GetGrowth(), 0)), cmp.Compare(givenUp(t), givenUp(s)),
-			cmp.Compare(b.GetMessagesReady(), a.GetMessagesReady()))
-	})
-	items := make([]*object, min(len(all), mostAttention))
+	slices.SortStableFunc(all, worstFirst)
+	items := make([]*object, min(len(all), int(min(count, mostAttention))))
 	for i := range items {
 		items[i] = showAttention(all[i], whys[all[i]])
 	}
@@ -74,8 +76,47 @@ func (c *call) diagnoser(vhost, queue string) func(*adminv1.Queue) string {
 	}
 }
 
+// worstFirst orders queues that need attention by the harm that they do now. Those that turn
+// publishers away lead: they neither grow nor lose messages, so no rate shows their harm. A backlog
+// that nobody waits for comes last, however long it is.
+func worstFirst(a, b *adminv1.Queue) int {
+	first := func(is func(*adminv1.Queue) bool) int {
+		switch {
+		case is(a) == is(b):
+			return 0
+		case is(a):
+			return -1
+		}
+		return 1
+	}
+	return cmp.Or(first(turnsAway), cmp.Compare(unserved(b), unserved(a)), first(awaited),
+		cmp.Compare(b.GetMessagesReady(), a.GetMessagesReady()))
+}
+
+func turnsAway(q *adminv1.Queue) bool { return doctor.Overflow(q) != "" }
+
+// awaited reports whether consumers or a dead-letter target should be getting q's messages.
+func awaited(q *adminv1.Queue) bool { return q.GetConsumers() > 0 || q.GetMessagesDlx() > 0 }
+
+// unserved is the rate at which messages pile up in a queue, or are dead-lettered or dropped.
+func unserved(q *adminv1.Queue) float64 {
+	t := q.GetTrend()
+	return max(t.GetGrowth(), 0) + givenUp(t)
+}
+
 // givenUp is the rate at which a queue dead-letters or drops messages.
 func givenUp(t *adminv1.QueueTrend) float64 { return t.GetRejected() + t.GetDiscarded() }
+
+// showDiagnosis adds a field that RabbitMQ's queues lack, and so only if the columns name it.
+func (c *call) showDiagnosis(o *object, q *adminv1.Queue) {
+	if o.only == nil || !o.only.has("diagnosis") {
+		return
+	}
+	if c.diagnose == nil {
+		c.diagnose = c.diagnoser(c.params["vhost"], c.params["name"])
+	}
+	o.add("diagnosis", showAttention(q, c.diagnose(q)))
+}
 
 func showAttention(q *adminv1.Queue, why string) *object {
 	if !hasStats(q) {
@@ -85,5 +126,6 @@ func showAttention(q *adminv1.Queue, why string) *object {
 	return obj("vhost", q.GetVhost(), "name", q.GetName(), "why", why, "growth", t.GetGrowth(), "in", t.GetIncoming(),
 		"out", t.GetConsumed(), "rejected", t.GetRejected(), "discarded", t.GetDiscarded(), "redelivered", t.GetRedelivered(),
 		"backlog", t.GetBacklog(), "consumers", q.GetConsumers(), "messages_ready", q.GetMessagesReady(),
-		"messages_unacknowledged", q.GetMessagesUnacknowledged(), "held_back", q.GetWaits().GetHeldBack(), "messages_dlx", q.GetMessagesDlx())
+		"messages_unacknowledged", q.GetMessagesUnacknowledged(), "held_back", q.GetWaits().GetHeldBack(), "messages_dlx", q.GetMessagesDlx(),
+		"overflow", doctor.Overflow(q))
 }

@@ -39,6 +39,7 @@ type call struct {
 	wait    time.Duration            // see patient
 
 	publishers *adminv1.CountPublishersResponse // cached by showPublishers
+	diagnose   func(*adminv1.Queue) string      // cached by showDiagnosis
 }
 
 func (c *call) ctx() context.Context { return c.r.Context() }

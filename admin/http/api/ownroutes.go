@@ -11,7 +11,7 @@ var ownRoutes = []route{
 	{"PUT", "brokerd/sign-on", anybody, finishSignOn, `{"query": "code=...&state=..."}: logs in with the provider's answer`, false},
 	{"POST", "brokerd/logins/explain", administrator, explainLogin, `each step of a login, and its rights: {"name": "", "secret": "", "vhost": "", "queue": "", "exchange": "", "routing_key": ""}`, false},
 
-	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why", false},
+	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why; ?count=10", false},
 	{"GET", "brokerd/losses", management, listLosses, "lost messages, why, and the body that restores them; ?vhost=&queue= or exchange=&restore=false&age=86400&step=, in seconds", false},
 	{"GET", "brokerd/queues/:vhost/:name/books", inVHost, getBooks, "what has entered a queue, and how it has left", false},
 	{"GET", "brokerd/timeline", management, getTimeline, "rates and depths of up to seven days; ?vhost=&queue= or exchange=&age=86400&step=1440, in seconds", false},

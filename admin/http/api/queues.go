@@ -150,6 +150,7 @@ const utcMillis = "2006-01-02T15:04:05.000-07:00"
 func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *object {
 	o := newObject(only, 48)
 	c.showDeclared(o, q)
+	c.showDiagnosis(o, q)
 	if !hasStats(q) {
 		return o
 	}
