@@ -26,7 +26,7 @@ before(async () => { browser = await chromium.launch({ executablePath: CHROMIUM,
 after(() => browser.close())
 
 async function visit(t, address) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, locale: 'en-GB' })
+  const page = await browser.newPage({ viewport: { width: 1366, height: 768 }, locale: 'en-GB' })
   const errors = []
   page.on('pageerror', e => errors.push(e.message))
   t.after(() => page.close().then(() => assert.deepEqual(errors, [])))
@@ -72,6 +72,7 @@ test('page and doctor name the cause of each incident, and no other', async t =>
   await picture(page, 'incidents-queue')
   await page.goto(TROUBLED + '/#/queues')
   await page.getByRole('row', { name: /refunds.*quorum paused n\d/ }).waitFor()
+  for (const name of [/exports.* no acks/, /uploads.* full, blocks/, /videos.* leases expire/, /webhooks.* rejecting ?lost \d/]) await page.getByRole('row', { name }).waitFor()
   await picture(page, 'incidents-queues')
   await page.goto(TROUBLED + '/#/doctor')
   await page.getByText(queues.orders[2]).waitFor()
@@ -80,10 +81,10 @@ test('page and doctor name the cause of each incident, and no other', async t =>
 
 test('a loss is shown until it is accepted', async t => {
   const page = await visit(t, TROUBLED)
-  await page.locator('.losses .notice', { hasText: /'webhooks' has lost.*guest \(shop\)/ }).getByRole('link').click()
+  await page.locator('.losses .notice', { hasText: /'webhooks' in vhost \/ has lost.*guest \(shop\)/ }).getByRole('link').click()
   await page.getByRole('img', { name: /Messages lost/ }).waitFor()
   await picture(page, 'losses')
-  await page.getByRole('row', { name: /webhooks.*rejected/ }).getByRole('button').click()
+  await page.getByRole('row', { name: /webhooks.*rejected/ }).getByRole('button', { name: 'Accept' }).click()
   await page.getByLabel('Also future losses').check()
   await page.getByRole('button', { name: 'Mark as intended' }).click()
   await page.getByRole('row', { name: /webhooks.*rejected.*intended/ }).waitFor()

@@ -129,7 +129,7 @@ test('the menu and 15 queues with long names fit on a laptop', async () => {
   }
   await page.screenshot({ path: '../../dist/page/queues-long-names.png' })
   assert.equal(await page.locator('.wide').evaluate(e => e.scrollWidth - e.clientWidth), 0)
-  assert.deepEqual(await rows.first().locator('[data-label=Features] .badge').allTextContents(), ['TTL', 'Lim', 'DLX'])
+  assert.deepEqual(await rows.first().locator('[data-label=Features] .badge').allTextContents(), ['TTL', 'Lim', 'DLX', 'dead'])
 })
 
 test('neither rows nor buttons move under the pointer', async () => {

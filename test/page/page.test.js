@@ -332,7 +332,7 @@ test('who may only look is offered nothing else', async t => {
   await page.locator('.notice').getByText('incoming').waitFor()
   await look(page, 'viewer')
   const offered = page.locator('main').getByRole('button')
-  await eventually(async () => assert.deepEqual(await offered.allTextContents(), ['Last ten minutes', 'Last hour', 'Last day', 'Last week'])) // of the charts
+  await eventually(async () => assert.deepEqual(await offered.allTextContents(), ['Last minute', 'Last ten minutes', 'Last hour', 'Last day', 'Last week'])) // of the charts
   for (const name of ['Exchanges', 'Policies', 'Cluster']) {
     await view(page, name)
     await page.locator('main [aria-busy]').first().waitFor({ state: 'detached' })
@@ -490,14 +490,14 @@ test('the page shows the rates of the load', async t => {
   await reads(page.getByRole('img', { name: 'Message rates' }),
     '* Publish ~112/s, Deliver / get ~95/s, Consumer ack ~84/s, Unroutable (return) ~4/s, Unroutable (drop) ~8/s')
   await view(page, 'Queues')
-  for (const [name, want] of Object.entries({ // ready, unacked, incoming, deliver / get, ack, consumers
-    'orders.invoices': '* 10 ~50/s ~10/s ~10/s 1',
-    payments: '* ~20/s ~20/s ~20/s 1',
-    webhooks: '* ~10/s ~10/s 0/s 1',
-    'webhooks.failed': '* 0 ~10/s 0/s 0/s 0',
-    archive: '240 0 0/s 0/s 0/s 0',
-    reports: '0 0 0/s 0/s 0/s 1',
-  })) await reads(rowOf(page, name), `${name} / * running * ${want}`)
+  for (const [name, want] of Object.entries({ // state, ready, unacked, incoming, deliver / get, ack, consumers
+    'orders.invoices': 'too slow * 10 ~50/s ~10/s ~10/s 1',
+    payments: 'running * ~20/s ~20/s ~20/s 1',
+    webhooks: 'rejecting * ~10/s ~10/s 0/s 1',
+    'webhooks.failed': 'no consumers * 0 ~10/s 0/s 0/s 0',
+    archive: 'no consumers * 240 0 0/s 0/s 0/s 0',
+    reports: 'running * 0 0 0/s 0/s 0/s 1',
+  })) await reads(rowOf(page, name), `${name} / * ${want}`)
   await look(page, 'queues')
   await view(page, 'Topology')
   for (const key of ['order.*.paid', 'order.#', 'retry', strange[0]]) await page.locator('.key').getByText(key, { exact: true }).waitFor()
@@ -591,6 +591,15 @@ test('a migration shows its progress, and is finished', async t => {
   await send(PAGE, 'POST', 'brokerd/migration/start', { from: OLD.replace('//', '//guest:guest@'), vhosts: ['legacy'] })
   await reads(rowOf(page, 'letters'), 'letters in legacy idle 1 0 0 0 0 there, 0 here')
   await look(page, 'migration')
+  const banner = text => page.locator('.notice', { hasText: `A migration is running. The counts here leave out ${text} at RabbitMQ.` })
+  await view(page, 'Overview')
+  await banner('1 message').waitFor()
+  await page.goto(`${PAGE}/#/queues?name=letters`)
+  await reads(rowOf(page, 'letters').locator('[data-label=Ready]'), '0 *1 at RabbitMQ')
+  await banner('1 message').waitFor()
+  await shoot(page, 'migration-queues')
+  await page.getByRole('link', { name: 'letters' }).click()
+  await banner('1 message of this queue').getByRole('link').click()
   await page.getByRole('button', { name: 'Finish' }).click()
   await page.getByRole('dialog').getByRole('button', { name: 'Finish' }).click()
   await page.getByText('finished', { exact: true }).waitFor()

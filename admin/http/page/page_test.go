@@ -3,8 +3,11 @@ package page
 import (
 	"compress/gzip"
 	"io"
+	"io/fs"
 	nethttp "net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -49,5 +52,24 @@ func TestInline(t *testing.T) {
 		if strings.Contains(text, forbidden) {
 			t.Errorf("the page has %s: %s", forbidden, text)
 		}
+	}
+}
+
+// TestNoViewUsesLocalTime keeps out times in the browser's zone, which brokerctl would read as UTC.
+func TestNoViewUsesLocalTime(t *testing.T) {
+	local := regexp.MustCompile(`toLocale(Date|Time)?String|DateTimeFormat|datetime-local|Date\.parse`)
+	tree := os.DirFS("app/src")
+	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || name == "time.tsx" {
+			return err
+		}
+		source, err := fs.ReadFile(tree, name)
+		if found := local.Find(source); found != nil {
+			t.Errorf("%s uses %s, want the functions of time.tsx", name, found)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

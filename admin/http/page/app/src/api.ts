@@ -8,6 +8,8 @@ export class Refusal extends Error {
   }
 }
 
+export const notFound = (error: unknown) => error instanceof Refusal && error.status === 404
+
 /** path`queues/${vhost}/${name}` encodes names, whatever is in them. The default exchange has no name, and paths cannot have none. */
 export function path(parts: TemplateStringsArray, ...names: string[]): string {
   return parts.reduce((all, part, i) => all + encodeURIComponent(names[i - 1] || 'amq.default') + part)

@@ -5,6 +5,7 @@ import 'uplot/dist/uPlot.min.css'
 import { query } from './api'
 import { bytes } from './format'
 import { usePoll } from './poll'
+import { instant, tick } from './time'
 import { explain, Notice } from './ui'
 
 /** Samples are what the node tells of a number over time, newest first. */
@@ -24,12 +25,13 @@ export interface Line {
 }
 
 /** ranges are how far back charts go: in words, in seconds, and how many seconds are between two points. */
-const ranges: [string, number, number][] = [['Last ten minutes', 600, 5], ['Last hour', 3600, 60], ['Last day', 86400, 600], ['Last week', 604800, 3600]]
+const ranges: [string, number, number][] = [['Last minute', 60, 5], ['Last ten minutes', 600, 5], ['Last hour', 3600, 60], ['Last day', 86400, 600], ['Last week', 604800, 3600]]
 
 /** useRange keeps the choice of a range. history is what asks the node for its samples. */
 export function useRange() {
-  const [range, choose] = useState(0)
-  const [, age, step] = ranges[range]
+  const [range, choose] = useState(1)
+  const [, shown, step] = ranges[range]
+  const age = shown + 2 * step // the newest sample is not drawn, and the oldest gives no rate
   return { range, choose, history: `?lengths_age=${age}&lengths_incr=${step}&msg_rates_age=${age}&msg_rates_incr=${step}&node_stats_age=${age}&node_stats_incr=${step}` }
 }
 
@@ -44,7 +46,7 @@ export const Shown = createContext<{ age: number; points?: Point[] }>({ age: 0 }
 /** Charts shows charts beside each other, and the choice of their range. The longer ranges of a subject come from its timeline. */
 export function Charts({ range, choose, subject, children }: { range: number; choose: (n: number) => void; subject?: Subject; children: ComponentChildren }) {
   const [, age, step] = ranges[range]
-  const path = subject && range > 0 ? 'brokerd/timeline' + query({ ...subject, age, step }) : null
+  const path = subject && step >= 60 ? 'brokerd/timeline' + query({ ...subject, age, step }) : null
   return (
     <>
       <div class="ranges" role="group" aria-label="Chart range">
@@ -57,7 +59,7 @@ export function Charts({ range, choose, subject, children }: { range: number; ch
 
 function Range({ age, step, path, children }: { age: number; step: number; path: string | null; children: ComponentChildren }) {
   const { data, error } = usePoll<{ points: Point[]; problem: string | null }>(path, step * 250)
-  const partial = data?.points.filter(p => p.partial).map(p => new Date(p.timestamp).toLocaleString()) ?? []
+  const partial = data?.points.filter(p => p.partial).map(p => instant(p.timestamp)) ?? []
   return (
     <Shown.Provider value={{ age, points: path ? (data?.points ?? []) : undefined }}>
       {(error || data?.problem) && <Notice kind="warn">The stored records cannot be read: {error ? explain(error) : data?.problem}</Notice>}
@@ -112,6 +114,8 @@ function colors() {
 /** steps are what lies between two lines of a grid: of things that are counted, never a part of one. */
 const steps = (least: number) => Array.from({ length: 15 }, (_, i) => [1, 2, 5].map(n => n * least * 10 ** i)).flat()
 const binarySteps = Array.from({ length: 50 }, (_, i) => 2 ** i)
+/** timeSteps are in seconds. Their multiples are round in UTC, while uPlot's own time axis follows the browser's zone. */
+const timeSteps = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, ...[1, 2, 3, 6, 12, 24, 48, 96].map(hours => hours * 3600)]
 
 /** Chart draws lines over time. What is not known is a gap. */
 export function Chart({ title, lines, format }: { title: string; lines: Line[]; format: (n: number) => string }) {
@@ -136,13 +140,14 @@ export function Chart({ title, lines, format }: { title: string; lines: Line[]; 
         width: element.clientWidth || 300,
         height: 170,
         cursor: { y: false, points: { size: 7 } },
-        scales: { x: { range: (_, __, max) => [(max ??= Date.now() / 1000) - age, max] }, y: { range: (_, __, max) => [0, Math.max(max * 1.1, 1)] } },
+        legend: { markers: { width: 0, fill: (_, i) => color('chart-' + lines[i - 1].color) } },
+        scales: { x: { time: false, range: (_, __, max) => [(max ??= Date.now() / 1000) - age, max] }, y: { range: (_, __, max) => [0, Math.max(max * 1.1, 1)] } },
         axes: [
-          { ...axis, space: 90, size: 28, values: (_, all) => all.map(t => new Date(t * 1000).toLocaleString([], { weekday: age > 86400 ? 'short' : undefined, hour: '2-digit', minute: '2-digit', second: t % 60 ? '2-digit' : undefined })) },
+          { ...axis, space: 90, size: 28, incrs: timeSteps, values: (_, all) => all.map(t => tick(t * 1000)) },
           { ...axis, size: 62, incrs: format === bytes ? binarySteps : steps(lines.some(l => l.growth) ? 0.1 : 1), values: (_, all) => all.map(format) },
         ],
         series: [
-          { label: 'Time', value: (u, t) => ((t ??= latest(u.data[0])!) ? new Date(t * 1000).toLocaleTimeString([], { weekday: age > 3600 ? 'short' : undefined }) : '–') },
+          { label: 'Time', value: (u, t) => ((t ??= latest(u.data[0])!) ? instant(t * 1000) : '–') },
           ...lines.map(l => ({
             label: l.label, stroke: color('chart-' + l.color), width: 2, points: { show: false, filter: alone },
             value: (u: uPlot, n: number | null, i: number, at: number | null) => show(at == null ? latest(u.data[i]) : n), // without a pointer: the latest

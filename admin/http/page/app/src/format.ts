@@ -28,8 +28,6 @@ export function duration(ms: number): string {
   return Math.floor(s / 86400) + ' d ' + Math.floor((s % 86400) / 3600) + ' h'
 }
 
-export const ago = (at: number) => duration(Date.now() - at) + ' ago'
-
 /** plural(2, 'queue') is 2 queues. */
 export const plural = (n: number, one: string, many = one + 's') => count(n) + ' ' + (n === 1 ? one : many)
 

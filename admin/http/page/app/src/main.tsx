@@ -8,7 +8,7 @@ import { useRoute } from './route'
 import { type Session, SessionContext, useSession } from './session'
 import './style.css'
 import { explain, Name, Told } from './ui'
-import { UndoOffer } from './views/undo'
+import { RecoverableView, UndoOffer } from './views/undo'
 import { ChannelsView, ConnectionsView, ConnectionView } from './views/clients'
 import { ClusterView } from './views/cluster'
 import { DefinitionsView } from './views/definitions'
@@ -111,7 +111,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
     case 'mqtt': return <MQTTView vhost={vhost} />
     case 'exchanges': return second !== undefined ? <ExchangeView vhost={first} name={second} /> : <ExchangesView vhost={vhost} />
     case 'history': return <HistoryView vhost={vhost} />
-    case 'losses': return <LossesView vhost={vhost} />
+    case 'losses': return first === 'recoverable' ? <RecoverableView vhost={vhost} /> : <LossesView vhost={vhost} />
     case 'topology': return <TopologyView vhost={vhost} />
     case 'connections': return first !== undefined ? <ConnectionView name={first} /> : <ConnectionsView vhost={vhost} />
     case 'channels': return <ChannelsView vhost={vhost} />

@@ -1,5 +1,5 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { call, Refusal } from './api'
+import { call, notFound } from './api'
 import { interval, usual } from './refresh'
 
 export interface Polled<T> {
@@ -35,7 +35,7 @@ export function usePoll<T>(path: string | null, every = usual): Polled<T> {
           if (latest.current === path) set({ path, data })
         } catch (error) {
           if (end.signal.aborted) return
-          set(old => ({ path, data: old.path === path && !(error instanceof Refusal && error.status === 404) ? old.data : undefined, error: error as Error }))
+          set(old => ({ path, data: old.path === path && !notFound(error) ? old.data : undefined, error: error as Error }))
         }
       }
       schedule()

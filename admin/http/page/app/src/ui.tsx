@@ -7,6 +7,9 @@ export function Name({ children, none = '(AMQP default)' }: { children?: string;
   return children ? <bdi class="name" onPointerEnter={revealCut}>{children}</bdi> : <span class="quiet">{none}</span>
 }
 
+/** InVHost follows the name of an object, which other virtual hosts may have too. */
+export const InVHost = ({ name }: { name: string }) => (name ? <> in vhost <Name>{name}</Name></> : null)
+
 function revealCut({ currentTarget: name }: { currentTarget: HTMLElement }) {
   if (name.scrollWidth > name.clientWidth) name.title = name.textContent
   else name.removeAttribute('title')

@@ -4,8 +4,10 @@ import { count, plural, rate } from './format'
 export interface Served {
   vhost: string
   name: string
-  why: 'no_consumers' | 'rejected' | 'requeued' | 'not_acknowledged' | 'idle_consumers' | 'too_slow' | 'full' | ''
+  why: 'no_consumers' | 'rejected' | 'requeued' | 'not_acknowledged' | 'idle_consumers' | 'too_slow' | 'full' | 'retry_loop' | ''
     | 'paused' | 'rate_limited' | 'leases_expire' | 'stuck_group' | 'busy_group' | 'blocks_publishers' | 'refuses_messages' | 'dead_letters_wait' | 'offline_session' | 'retry_queue' | 'standby'
+  /** how it has lately turned publishers away, whatever the cause in why */
+  overflow: 'blocks_publishers' | 'refuses_messages' | ''
   growth: number
   in: number
   out: number
@@ -24,7 +26,10 @@ export interface Served {
 /** Flow is the diagnosis of any queue. One that is down has no figures. */
 export type Flow = Served | { vhost: string; name: string; why: 'down' }
 
-const isIdle = (q: Served) => q.why !== 'paused' && q.messages_dlx + q.messages_ready + q.messages_unacknowledged + q.in + q.out + q.rejected + q.discarded === 0
+/** turnsAway ignores a healthy queue that a burst has filled for a moment. */
+const turnsAway = (q: Served) => q.why && q.overflow
+
+const isIdle = (q: Served) => q.why !== 'paused' && q.why !== 'retry_loop' && !turnsAway(q) && q.messages_dlx + q.messages_ready + q.messages_unacknowledged + q.in + q.out + q.rejected + q.discarded === 0
 
 /** direction is 1 for a queue that grows and -1 for one that shrinks. Messages in flight are noise. */
 const direction = (q: Served) => (Math.abs(q.growth) < Math.max(0.05, q.in / 50) ? 0 : Math.sign(q.growth))
@@ -34,7 +39,7 @@ const some = (n: number) => (n < 0.1 ? 'less than 0.1/s' : rate(n))
 
 /** severity returns the kind of notice that a diagnosis deserves. */
 export function severity(q: Flow) {
-  if (q.why === 'down') return 'bad'
+  if (q.why === 'down' || turnsAway(q)) return 'bad'
   if (isIdle(q) || q.why === 'offline_session' || q.why === 'retry_queue' || q.why === 'standby') return 'info'
   if (q.why === 'rate_limited') return direction(q) > 0 || q.discarded > 0 ? 'warn' : 'info'
   if (q.why === '') return direction(q) > 0 ? 'info' : 'good'
@@ -51,7 +56,8 @@ export function whyText(q: Flow): string {
   if (q.rejected) parts.push(`rejected ${some(q.rejected)}`)
   if (q.discarded) parts.push(`expired or dropped ${some(q.discarded)}`)
   if (q.redelivered) parts.push(`redelivered ${some(q.redelivered)}`)
-  return `${verdict(q)}: ${parts.join(', ')}.`
+  const result = turnsAway(q) && q.overflow !== q.why ? verdict({ ...q, why: q.overflow }) + '. ' : ''
+  return `${result}${verdict(q)}: ${parts.join(', ')}.`
 }
 
 function verdict(q: Served): string {
@@ -59,6 +65,7 @@ function verdict(q: Served): string {
     case 'no_consumers': return 'No consumers'
     case 'rejected': return 'Consumers reject most messages'
     case 'requeued': return 'Consumers requeue messages and ack none'
+    case 'retry_loop': return 'A message keeps failing, and returns through a retry queue'
     case 'not_acknowledged': return `Consumers hold ${count(q.messages_unacknowledged)} unacked and ack none`
     case 'idle_consumers': return 'Consumers accept no deliveries'
     case 'too_slow': return 'Consumers are too slow'
@@ -79,12 +86,43 @@ function verdict(q: Served): string {
   return direction(q) < 0 ? 'The backlog is draining' : 'The backlog is not shrinking'
 }
 
+const labels: Record<Flow['why'], string> = {
+  '': '',
+  down: 'down',
+  no_consumers: 'no consumers',
+  rejected: 'rejecting',
+  requeued: 'requeueing',
+  retry_loop: 'retry loop',
+  not_acknowledged: 'no acks',
+  idle_consumers: 'stalled',
+  too_slow: 'too slow',
+  full: 'dropping',
+  paused: 'paused',
+  rate_limited: 'rate limited',
+  leases_expire: 'leases expire',
+  stuck_group: 'stuck group',
+  busy_group: 'busy group',
+  blocks_publishers: 'full, blocks',
+  refuses_messages: 'full, refuses',
+  dead_letters_wait: 'DLX stuck',
+  offline_session: 'client offline',
+  retry_queue: 'retry queue',
+  standby: 'standby',
+}
+
+/** whyLabel is the diagnosis in a word or two. It is empty for a healthy or idle queue. */
+export function whyLabel(q: Flow): string {
+  if (q.why === 'down' || q.why === 'standby') return labels[q.why]
+  return isIdle(q) ? '' : labels[turnsAway(q) || q.why]
+}
+
 const remedies: Record<Flow['why'], string> = {
   '': '',
   down: 'Start the nodes that are not running.',
   no_consumers: 'Start a consumer, or look at the messages below. Dead letters can be sent back.',
   rejected: 'Check the logs of the consumers. Without a dead letter exchange, these messages are lost.',
   requeued: 'Look for a poison message, and set a delivery limit.',
+  retry_loop: 'The doctor names it. Pause the queue and move the message; a delivery limit does not end this loop.',
   not_acknowledged: 'Check whether the consumers hang, or forget to ack.',
   idle_consumers: 'Check their connections: they do not read, or other queues use up their global prefetch.',
   too_slow: 'Add consumers, unless the doctor names one that hangs.',
@@ -104,6 +142,9 @@ const remedies: Record<Flow['why'], string> = {
 
 /** remedyText says what helps. */
 export const remedyText = (q: Flow) => (q.why !== 'down' && isIdle(q) ? '' : remedies[q.why])
+
+/** Changes lists the recent changes that may explain a diagnosis. */
+export const Changes = ({ of = [] }: { of?: string[] }) => <>{of.map(text => <div key={text}><strong>Recent change:</strong> <bdi>{text}</bdi></div>)}</>
 
 /** Growth says how a queue grows or shrinks. */
 export function Growth({ of }: { of: Served }) {

@@ -1,9 +1,10 @@
 import { useState } from 'preact/hooks'
 import { call, path } from '../api'
-import { ago, bytes, count, rate } from '../format'
+import { bytes, count, rate } from '../format'
 import { type Column, List } from '../list'
 import { usePoll } from '../poll'
 import { go, to } from '../route'
+import { Ago } from '../time'
 import { Arguments, Badge, Card, Dialog, Field, Name, Notice, Tile, tell, useFields, Wait } from '../ui'
 import { NodeLink, ShortNode } from './node'
 import { Sessions } from './sessions'
@@ -61,7 +62,7 @@ const connections: Column<Connection>[] = [
   { title: 'From client', field: 'recv_oct_details.rate', number: true, show: c => bytes(c.recv_oct_details.rate) + '/s' },
   { title: 'To client', field: 'send_oct_details.rate', number: true, show: c => bytes(c.send_oct_details.rate) + '/s' },
   { title: 'Protocol', field: 'protocol', show: c => c.protocol },
-  { title: 'Connected', field: 'connected_at', extra: true, show: c => ago(c.connected_at) },
+  { title: 'Connected', field: 'connected_at', extra: true, show: c => <Ago at={c.connected_at} /> },
   { title: 'Node', field: 'node', show: c => <ShortNode name={c.node} /> },
   { title: 'SSL / TLS', field: 'ssl', extra: true, show: c => (c.ssl ? 'yes' : 'no') },
 ]
@@ -114,7 +115,7 @@ export function ConnectionView({ name }: { name: string }) {
             <div class="tiles">
               <Tile label="From client">{bytes(c.recv_oct_details.rate)}/s</Tile>
               <Tile label="To client">{bytes(c.send_oct_details.rate)}/s</Tile>
-              <Tile label="Connected">{ago(c.connected_at)}</Tile>
+              <Tile label="Connected"><Ago at={c.connected_at} /></Tile>
             </div>
             <Card title="Details">
               <dl class="facts">

@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks'
 import { accepted, path, query } from '../api'
 import { save } from '../download'
 import { useSession } from '../session'
+import { instant } from '../time'
 import { Card, Dialog, explain, Field, Name, Notice, Select, useFields } from '../ui'
 import { DryRun } from './effects'
 
@@ -18,7 +19,7 @@ export const DefinitionsView = ({ vhost }: { vhost: string }) => (
 
 function Export({ vhost }: { vhost: string }) {
   const { vhosts } = useSession()
-  const { values: v, bind } = useFields({ vhost, file: `definitions_${new Date().toISOString().slice(0, 10)}.json` })
+  const { values: v, bind } = useFields({ vhost, file: `definitions_${instant(Date.now()).slice(0, 10)}.json` })
   const [error, setError] = useState('')
   // A plain link would lack the header that makes the session cookie count.
   const download = async (e: Event) => {

@@ -3,6 +3,7 @@ import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
 import { Badge, Name, Notice, Wait } from '../ui'
+import { Changes } from '../why'
 import { Support } from './support'
 
 interface Finding {
@@ -11,6 +12,7 @@ interface Finding {
   finding: string
   evidence: string
   remedy: string
+  changes?: string[]
   node: string
   vhost: string
   object: string
@@ -48,8 +50,9 @@ function place(f: Finding): [string, string] | undefined {
     case 'default_user':
       return ['#/users', 'Open the users']
     case 'unroutable_messages':
+      return [to(['losses'], { vhost: f.vhost }), 'See what was lost']
     case 'lost_messages':
-      return ['#/losses', 'See what was lost']
+      return [to(['losses'], { vhost: f.vhost }), 'Restore or accept the loss']
     case 'migration':
       return ['#/migration', 'Open the migration']
     case 'standby':
@@ -73,6 +76,12 @@ function place(f: Finding): [string, string] | undefined {
   }
 }
 
+/** Heading adds the virtual host, unless the finding names it. */
+function Heading({ of: f }: { of: Finding }) {
+  const named = f.finding.includes(`host '${f.vhost}'`)
+  return <><bdi>{f.finding.replace(/^./, first => first.toUpperCase())}</bdi>{f.vhost && !named && <> (vhost <Name>{f.vhost}</Name>)</>}</>
+}
+
 /** stopping are the checks for what stops or loses messages, and does not show in a queue's figures. */
 const stopping = ['stuck_links', 'quotas', 'held_publishers', 'memory_budget', 'store', 'missing_dead_letter_exchange', 'stream_lag', 'mqtt_store']
 
@@ -85,7 +94,7 @@ export function Stoppages() {
     <div class="stoppages">
       {shown.map((f, i) => {
         const [href, label] = place(f) ?? ['#/doctor', 'Open the doctor']
-        return <Notice kind={kinds[f.severity]} key={i}><strong><bdi>{f.finding[0].toUpperCase() + f.finding.slice(1)}</bdi></strong>: <bdi>{f.evidence}</bdi>. <a href={href}>{label}</a></Notice>
+        return <Notice kind={kinds[f.severity]} key={i}><strong><Heading of={f} /></strong>: <bdi>{f.evidence}</bdi>. <a href={href}>{label}</a></Notice>
       })}
       {data.total_count > shown.length && <p><a href="#/doctor">{count(data.total_count - shown.length)} more</a></p>}
     </div>
@@ -109,8 +118,9 @@ export function DoctorView() {
                 const where = place(f)
                 return (
                   <li class="card" key={i}>
-                    <h2><Badge kind={kinds[f.severity]}>{f.severity}</Badge> <bdi>{f.finding}</bdi>{f.node && <> <span class="quiet">on <Name>{f.node}</Name></span></>}</h2>
+                    <h2><Badge kind={kinds[f.severity]}>{f.severity}</Badge> <Heading of={f} />{f.node && <> <span class="quiet">on <Name>{f.node}</Name></span></>}</h2>
                     {f.evidence && <p class="quiet"><bdi>{f.evidence}</bdi></p>}
+                    <Changes of={f.changes} />
                     <p><strong>What to do:</strong> <bdi>{f.remedy}</bdi></p>
                     <div class="actions">
                       {where && <a class="button" href={where[0]}>{where[1]}</a>}

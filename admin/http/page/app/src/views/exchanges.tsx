@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks'
-import { call, path } from '../api'
+import { call, notFound, path } from '../api'
 import { count, exact, rate } from '../format'
 import { Chart, Charts, type Details, useRange } from '../chart'
 import { type Column, List } from '../list'
@@ -8,10 +8,11 @@ import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Check, Dialog, explain, Features, Field, Name, Notice, readJSON, Select, TextArea, Tile, tell, useFields, Wait } from '../ui'
 import { type Access, Bind, Bindings } from './bindings'
-import { LossBanner } from './losses'
+import { LossBanner, useRecentLosses } from './losses'
 import { Delayed } from './mend'
 import { Publish } from './messages'
 import { type Setting, Settings } from './queue'
+import { Gone, remove } from './undo'
 
 interface Exchange {
   name: string
@@ -22,6 +23,7 @@ interface Exchange {
   internal: boolean
   policy?: string
   arguments: Record<string, unknown>
+  messages_delayed?: number
   message_stats?: Record<string, Details>
 }
 
@@ -33,6 +35,7 @@ const columns: Column<Exchange>[] = [
   { title: 'Type', field: 'type', show: x => x.type },
   { title: 'Message rate in', field: 'message_stats.publish_in_details.rate', number: true, show: x => rate(x.message_stats?.publish_in_details?.rate ?? null) },
   { title: 'Message rate out', field: 'message_stats.publish_out_details.rate', number: true, show: x => rate(x.message_stats?.publish_out_details?.rate ?? null) },
+  { title: 'Delayed', field: 'messages_delayed', number: true, show: x => count(x.messages_delayed) },
   { title: 'Policy', field: 'policy', extra: true, show: x => <Name none="–">{x.policy}</Name> },
   { title: 'Features', field: 'durable', more: ['auto_delete', 'internal'], extra: true, show: x => <Features of={x} /> },
 ]
@@ -90,6 +93,8 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
   const { range, choose, history } = useRange()
   const exchange = usePoll<Exchange>(path`exchanges/${vhost}/${name}` + history)
   const { data: summary } = usePoll<Summary>(path`brokerd/exchanges/${vhost}/${name}`)
+  const losses = useRecentLosses({ vhost, exchange: name || 'amq.default' })
+  const place = { vhost, kind: 'exchange', name }
   const [question, ask] = useState('')
   const may = summary?.access
   const close = () => ask('')
@@ -104,10 +109,10 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
           {may?.configure && own && <button type="button" class="danger" onClick={() => ask('delete')}>Delete</button>}
         </div>
       )}
-      <Wait of={exchange}>
+      {notFound(exchange.error) ? <Gone {...place} /> : <Wait of={exchange}>
         {x => (
           <>
-            <LossBanner vhost={vhost} exchange={name || 'amq.default'} />
+            <LossBanner of={losses} />
             <div class="tiles">
               <Tile label="Type">{x.type}</Tile>
               {summary && summary.in !== null && <Tile label="Publish (In)">{rate(summary.in)}</Tile>}
@@ -138,13 +143,12 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
             </Card>
           </>
         )}
-      </Wait>
+      </Wait>}
       {question === 'publish' && <Publish vhost={vhost} exchange={name} close={close} />}
       {question === 'bind' && <Bind vhost={vhost} from={name} close={close} />}
       {question === 'delete' && (
         <Dialog title="Delete this exchange?" label="Delete" danger close={close} send={async () => {
-          await call('DELETE', path`exchanges/${vhost}/${name}`)
-          tell('Exchange deleted.')
+          await remove(path`exchanges/${vhost}/${name}`, place, 'deleted')
           go('#/exchanges')
         }}>
           <p><Name>{name}</Name> will be deleted with its {exact(summary?.bindings)} bindings. Publishing to it then closes the channel.</p>

@@ -1,11 +1,12 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, path } from '../api'
-import { ago, count, plural } from '../format'
+import { count, plural } from '../format'
 import { type Column, List } from '../list'
 import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
+import { Ago } from '../time'
 import { Badge, Card, Dialog, explain, Field, Name, Notice, readJSON, Select, Table, TextArea, tell, useFields, Wait } from '../ui'
 import { type Parameter, route, value } from './parameters'
 
@@ -25,7 +26,7 @@ type Federated = Link & Record<'id' | 'type' | 'upstream' | 'uri' | 'status', st
 
 const counts: Column<Link>[] = [
   { title: 'Forwarded', field: 'forwarded', more: ['last_message_at'], number: true,
-    show: l => <>{count(l.forwarded)}{l.last_message_at && <div><small>{ago(l.last_message_at)}</small></div>}</> },
+    show: l => <>{count(l.forwarded)}{l.last_message_at && <div><small><Ago at={l.last_message_at} /></small></div>}</> },
   { title: 'Dropped', field: 'dropped', number: true, show: l => count(l.dropped) },
   { title: 'Backlog', field: 'backlog', number: true, show: l => count(l.backlog) },
   { title: 'Node', field: 'node', show: l => <Name none="none">{l.node}</Name> },

@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks'
 import { call } from '../api'
 import { useSession } from '../session'
+import { Time } from '../time'
 import { Badge, Card, explain, Field, Name, Notice, Select, Table, useFields } from '../ui'
 
 interface Explanation {
@@ -50,7 +51,7 @@ function Explained({ x }: { x: Explanation }) {
     <>
       {x.accepted ? (
         <Card title={<><Badge kind="good">accepted</Badge> <Name>{x.user}</Name> by {x.backend}</>}>
-          <p>Tags: <Name none="none">{x.tags.join(', ')}</Name>.{x.expires && ` Expires ${new Date(x.expires).toLocaleString()}.`}</p>
+          <p>Tags: <Name none="none">{x.tags.join(', ')}</Name>.{x.expires && <> Expires <Time at={x.expires} />.</>}</p>
           {x.rights.length > 0 && <pre tabIndex={0}>{x.rights.join('\n')}</pre>}
           {x.checks.map(k => <p key={k.operation}><Badge kind={k.allowed ? 'good' : 'bad'}>{k.allowed ? 'may' : 'may not'}</Badge> <Name>{k.operation}</Name></p>)}
         </Card>

@@ -1,14 +1,16 @@
 import { useState } from 'preact/hooks'
 import { call, path, query } from '../api'
 import { Chart, Shown } from '../chart'
-import { ago, count, exact, plural } from '../format'
+import { count, exact, plural } from '../format'
 import { usePoll } from '../poll'
 import { to, useRoute } from '../route'
 import { useSession } from '../session'
-import { Badge, Card, Check, Dialog, Name, Notice, Select, Table, Wait } from '../ui'
+import { Ago, instant, Time } from '../time'
+import { Badge, Card, Check, Dialog, InVHost, Name, Notice, Table, Wait } from '../ui'
+import { type Offer, PlaceLink, Restore } from './undo'
 
-type Loss = Record<'vhost' | 'kind' | 'name' | 'reason' | 'status' | 'cause' | 'nearest_binding', string> &
-  Record<'messages' | 'first' | 'last', number> & Record<'clients' | 'routing_keys', string[]>
+export type Loss = Record<'vhost' | 'kind' | 'name' | 'reason' | 'status' | 'cause' | 'nearest_binding' | 'restore_note', string> &
+  Record<'messages' | 'first' | 'last', number> & Record<'clients' | 'routing_keys', string[]> & { restore: Offer | null }
 
 interface Losses {
   losses: Loss[]
@@ -25,18 +27,20 @@ const cause = (l: Loss) => [
   l.clients.length && 'by ' + l.clients.join(', '),
 ].filter(Boolean).join('; ')
 
-/** LossBanner shows the unexpected losses of the last ten minutes. */
-export function LossBanner(subject: Subject) {
-  const all = usePoll<Losses>('brokerd/losses' + query({ ...subject, age: 600 }), 10000).data?.losses.filter(l => l.status === 'unexpected') ?? []
+/** useRecentLosses returns the unexpected losses of the last ten minutes. */
+export const useRecentLosses = (subject: Subject) =>
+  usePoll<Losses>('brokerd/losses' + query({ ...subject, age: 600, restore: 'false' }), 10000).data?.losses.filter(l => l.status === 'unexpected') ?? []
+
+export function LossBanner({ of: all }: { of: Loss[] }) {
   return (
     <div class="losses">
       {all.slice(0, 3).map((l, i) => (
         <Notice kind="warn" key={i}>
-          <strong>The {l.kind} <bdi>'{l.name}'</bdi> has lost {plural(l.messages, 'message')}</strong> ({l.reason}, {ago(l.last)}): <bdi>{cause(l)}</bdi>.{' '}
-          <a href={to(['losses'], subject)}>See what was lost</a>
+          <strong>The {l.kind} <bdi>'{l.name}'</bdi><InVHost name={l.vhost} /> has lost {plural(l.messages, 'message')}</strong>{' '}
+          ({l.reason}, <Ago at={l.last} />): <bdi>{cause(l)}</bdi>. <a href={to(['losses'], { vhost: l.vhost, [l.kind]: l.name })}>See what was lost</a>
         </Notice>
       ))}
-      {all.length > 3 && <p><a href={to(['losses'], subject)}>{count(all.length - 3)} other places or causes</a></p>}
+      {all.length > 3 && <p><a href="#/losses">{count(all.length - 3)} other places or causes</a></p>}
     </div>
   )
 }
@@ -48,67 +52,94 @@ export function Books({ vhost, queue, data }: { vhost: string; queue: string; da
   return data ? (
     <Card title="Books" actions={<a href={to(['losses'], { vhost, queue })}>What was lost</a>}>
       <p>
-        Since {new Date(data.since).toLocaleString()}: {exact(data.entered)} entered = {exact(data.present)} present
+        Since <Time at={data.since} />: {exact(data.entered)} entered = {exact(data.present)} present
         {Object.entries(data.left).map(([how, n]) => ` + ${exact(n)} ${how}`)}
       </p>
     </Card>
   ) : null
 }
 
-const steps = 60
+/** periods have their age and the step of their chart in seconds. */
+const periods = [
+  { name: 'hour', age: 3600, step: 60, per: 'minute' },
+  { name: 'day', age: 86400, step: 3600, per: 'hour' },
+  { name: 'week', age: 604800, step: 21600, per: 'six hours' },
+]
 
 export function LossesView({ vhost }: { vhost: string }) {
-  const { policymaker } = useSession()
+  const { policymaker, may } = useSession()
   const subject: Subject = { vhost, ...Object.fromEntries(useRoute().query) }
-  const [age, setAge] = useState(86400)
+  const name = subject.queue || subject.exchange
+  const [period, choose] = useState(periods[1])
   const [marking, mark] = useState<Loss>()
-  const step = age / steps
-  const pointsOf = (r: Losses) => Array.from({ length: steps + 1 }, (_, i) => (Math.floor(r.time / 1000 / step) - steps + i) * step * 1000)
-    .map(timestamp => r.points.find(p => p.timestamp === timestamp) ?? { timestamp, unexpected: 0, expected: 0 })
+  const [restoring, restore] = useState<Loss>()
+  const polled = usePoll<Losses>('brokerd/losses' + query({ ...subject, age: period.age, step: period.step }), 15000)
   return (
     <>
-      <h1>Losses {(subject.queue || subject.exchange) && <>of <Name>{subject.queue || subject.exchange}</Name></>}</h1>
-      <p class="intro">Shows the messages that reached neither a consumer nor a dead-letter queue.</p>
-      <div class="tools">
-        <Select label="Time" value={String(age)} onChange={e => setAge(+e.currentTarget.value)} options={[['3600', 'Last hour'], ['86400', 'Last day'], ['604800', 'Last week']]} />
+      <h1>Losses{name && <> of <Name>{name}</Name></>}<InVHost name={subject.vhost ?? ''} /></h1>
+      <div class="tools selection">
+        <span class="quiet grow">Messages that reached neither a consumer nor a dead-letter queue.</span>
+        <select aria-label="Time" value={period.name} onChange={e => choose(periods[e.currentTarget.selectedIndex])}>
+          {periods.map(p => <option key={p.name} value={p.name}>Last {p.name}</option>)}
+        </select>
+        <a class="button" href={to(['losses', 'recoverable'])}>All that is recoverable</a>
       </div>
-      <Wait of={usePoll<Losses>('brokerd/losses' + query({ ...subject, age, step }), 30000)}>
+      <Wait of={polled.stale ? {} : polled}>
         {r => (
           <>
             {r.gaps.map((g, i) => <Notice kind="warn" key={i}>Losses of <Name none="all nodes">{g.node}</Name> may be missing: {g.reason}.</Notice>)}
-            <Shown.Provider value={{ age, points: pointsOf(r) }}>
-              <div class="charts">
-                <Chart key={age} title={'Messages lost in ' + plural(step / 60, 'minute')} format={count}
-                  lines={[{ label: 'Unexpected', color: 'e', field: 'unexpected' }, { label: 'Other', color: 'b', field: 'expected' }]} />
-              </div>
-            </Shown.Provider>
-            <Card title="By place and cause">
+            <Card id="losses">
               {r.losses.length === 0 ? <p class="empty">Nothing was lost.</p> : (
-                <Table rows={r.losses} columns={[
-                  ['Place', l => <div style={{ minWidth: '8em' }}><Name>{l.name}</Name><div class="quiet">{l.kind} in <Name>{l.vhost}</Name></div></div>],
-                  ['Reason', l => <div><Badge kind={l.status === 'unexpected' ? 'bad' : 'info'}>{l.reason}</Badge><div class="quiet">{l.status}</div></div>],
+                <div class="wide"><Table rows={r.losses} columns={[
+                  ['Place', l => <PlaceLink of={l} />],
+                  ['Reason', l => <><Badge kind={tones[l.status]}>{l.reason}</Badge> <small>{l.status}</small></>],
                   ['Messages', l => exact(l.messages), true],
-                  ['Last', l => <span class="number" title={'first ' + ago(l.first)}>{ago(l.last)}</span>],
-                  ['Cause', l => <bdi>{cause(l)}</bdi>],
-                  ['Action', l => policymaker && l.status === 'unexpected' && <button type="button" class="small" onClick={() => mark(l)}>Accept</button>],
-                ]} />
+                  ['First and last', l => <><Time at={l.first} /> {l.last > l.first && <Time at={l.last} />}</>],
+                  ['Cause', l => <><bdi>{cause(l)}</bdi> {l.restore_note && l.status !== 'restored' && <small>{l.restore ? 'Restore' : 'No restore'}: <bdi>{l.restore_note}</bdi></small>}</>],
+                  ['Action', l => (
+                    <>
+                      {l.restore && may('write').includes(l.vhost) && <button type="button" class="small primary" onClick={() => restore(l)}>Restore</button>}{' '}
+                      {policymaker && l.status === 'unexpected' && <button type="button" class="small" onClick={() => mark(l)}>Accept</button>}
+                    </>
+                  )],
+                ]} /></div>
               )}
               {r.truncated && <Notice>There are more. Choose a virtual host or a shorter time.</Notice>}
             </Card>
+            <LossChart of={r} period={period} />
           </>
         )}
       </Wait>
       {marking && <Intend loss={marking} close={() => mark(undefined)} />}
+      {restoring?.restore && (
+        <Restore offer={restoring.restore} close={() => restore(undefined)}>
+          {restoring.restore_note && <Notice kind="warn"><bdi>{restoring.restore_note}</bdi></Notice>}
+        </Restore>
+      )}
     </>
+  )
+}
+
+const tones: Record<string, 'bad' | 'good' | undefined> = { unexpected: 'bad', restored: 'good' }
+
+function LossChart({ of: r, period: { name, age, step, per } }: { of: Losses; period: (typeof periods)[number] }) {
+  const first = Math.floor(r.time / 1000 / step) * step - age
+  const points = Array.from({ length: age / step + 1 }, (_, i) => (first + i * step) * 1000)
+    .map(timestamp => r.points.find(p => p.timestamp === timestamp) ?? { timestamp, unexpected: 0, expected: 0 })
+  return (
+    <Shown.Provider value={{ age, points }}>
+      <Chart key={age} title={`Messages lost in the last ${name}, per ${per}`} format={count}
+        lines={[{ label: 'Unexpected', color: 'e', field: 'unexpected' }, { label: 'Other', color: 'b', field: 'expected' }]} />
+    </Shown.Provider>
   )
 }
 
 function Intend({ loss: l, close }: { loss: Loss; close: () => void }) {
   const [lasting, setLasting] = useState(false)
   const send = () => call('PUT', path`parameters/intended-loss/${l.vhost}/${`${l.kind}=${l.name},reason=${l.reason}${lasting ? '' : ',past'}`}`,
-    { value: { [l.kind]: l.name, reason: l.reason, until: lasting ? undefined : new Date(l.last + 1).toISOString() } })
+    { value: { [l.kind]: l.name, reason: l.reason, until: lasting ? undefined : instant(l.last + 1) } })
   return (
-    <Dialog title={<>Accept the loss in <Name>{l.name}</Name></>} label="Mark as intended" send={send} close={close}>
+    <Dialog title={<>Accept the loss in <Name>{l.name}</Name><InVHost name={l.vhost} /></>} label="Mark as intended" send={send} close={close}>
       <p>It stays listed, and gives no warning. Remove the mark under Parameters.</p>
       <Check label={`Also future losses with the reason ${l.reason}`} checked={lasting} onChange={() => setLasting(!lasting)} />
     </Dialog>

@@ -1,9 +1,10 @@
 import type { ComponentChildren } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { call, path } from '../api'
-import { ago, bytes, count, plural } from '../format'
+import { bytes, count, plural } from '../format'
 import { type Found, hasHeader, keyOf, loadedBytes, type Message, peek } from '../message'
 import { useRoute } from '../route'
+import { Ago, Time } from '../time'
 import { Arguments, Badge, Card, Check, Dialog, explain, Field, Name, Notice, readJSON, Select, TextArea, tell, useFields } from '../ui'
 import { MessageActions } from './mend'
 import { SelectionActions } from './selection'
@@ -112,7 +113,7 @@ function MessageRow({ m, open, numbered, fate, children }: { m: Message; open: b
       <summary>
         <Name none="(no routing key)">{m.routing_key}</Name>
         {!!properties.message_id && <span>id <Name>{String(properties.message_id)}</Name></span>}
-        <span class="quiet">{numbered && `offset ${m.offset} · `}{bytes(m.payload_bytes)}{m.enqueued && ' · ' + ago(m.enqueued)}</span>
+        <span class="quiet">{numbered && `offset ${m.offset} · `}{bytes(m.payload_bytes)}{m.enqueued && <> · <Ago at={m.enqueued} /></>}</span>
         {m.redelivered && <Badge kind="warn">redelivered</Badge>}
         {headers?.['x-death'] !== undefined && <Badge kind="bad">dead letter</Badge>}
         {fate && <Badge kind="warn">{fate}</Badge>}
@@ -125,7 +126,8 @@ function MessageRow({ m, open, numbered, fate, children }: { m: Message; open: b
         <div><dt>Exchange</dt><dd><Name>{m.exchange}</Name></dd></div>
         {m.delivery_count > 0 && <div><dt>Delivery count</dt><dd>{count(m.delivery_count)}</dd></div>}
         {m.priority > 0 && <div><dt>Priority</dt><dd>{m.priority}</dd></div>}
-        {m.expires && <div><dt>Expires</dt><dd>{new Date(m.expires).toLocaleString()}</dd></div>}
+        {m.enqueued && <div><dt>Enqueued</dt><dd><Time at={m.enqueued} /></dd></div>}
+        {m.expires && <div><dt>Expires</dt><dd><Time at={m.expires} /></dd></div>}
         <div><dt>Properties</dt><dd><Arguments of={properties} /></dd></div>
         <div><dt>Headers</dt><dd><Arguments of={headers} /></dd></div>
       </dl>

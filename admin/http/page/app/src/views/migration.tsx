@@ -19,8 +19,10 @@ interface Queue {
   problem: string
 }
 
-interface Migration {
+export interface Migration {
   phase: 'none' | 'running' | 'finishing' | 'finished' | 'aborting' | 'aborted'
+  /** the abort is the way back after a finished migration */
+  back?: boolean
   from: string
   version: string
   surveyed: number // 0 while the counts at RabbitMQ are unknown
@@ -36,6 +38,8 @@ interface Migration {
   queues: Queue[]
   clients: { vhost: string; name: string; user: string; client: string; role: string }[]
 }
+
+export const phaseOf = (m: Migration) => (m.back && m.phase === 'aborting' ? 'going back' : m.back && m.phase === 'aborted' ? 'gone back' : m.phase)
 
 type Ending = 'finish' | 'abort'
 
@@ -56,15 +60,16 @@ export function MigrationView() {
 function Status({ of: m }: { of: Migration }) {
   const { administrator } = useSession()
   const [ending, setEnding] = useState<Ending>()
+  const [warnings, warn] = useState<string[]>([])
   const active = m.phase !== 'finished' && m.phase !== 'aborted'
   const surveyed = (n: number) => count(m.surveyed ? n : undefined)
   const [done, rest] = m.phase === 'aborting' ? [m.returned, m.here] : [m.moved, m.left]
   return (
     <>
       {m.error && <Notice kind="bad">The counts are out of date: <bdi>{m.error}</bdi></Notice>}
-      {m.warnings.map(text => <Notice kind="warn" key={text}><bdi>{text}</bdi></Notice>)}
+      {[...new Set([...warnings, ...m.warnings])].map(text => <Notice kind="warn" key={text}><bdi>{text}</bdi></Notice>)}
       <Card
-        title={<>RabbitMQ {m.version} at <Name>{m.from}</Name> <Badge kind={m.phase === 'finished' ? 'good' : 'info'}>{m.phase}</Badge></>}
+        title={<>RabbitMQ {m.version} at <Name>{m.from}</Name> <Badge kind={m.phase === 'finished' ? 'good' : 'info'}>{phaseOf(m)}</Badge></>}
         actions={active && administrator && (
           <>
             <button type="button" class="primary" onClick={() => setEnding('finish')}>Finish</button>
@@ -104,16 +109,17 @@ function Status({ of: m }: { of: Migration }) {
         ]} />
         {m.queue_count > m.queues.length && <p class="quiet">and {plural(m.queue_count - m.queues.length, 'more queue')}</p>}
       </Card>
-      {ending && <End how={ending} close={() => setEnding(undefined)} />}
+      {ending && <End how={ending} warn={warn} close={() => setEnding(undefined)} />}
     </>
   )
 }
 
-function End({ how, close }: { how: Ending; close: () => void }) {
+function End({ how, warn, close }: { how: Ending; warn: (warnings: string[]) => void; close: () => void }) {
   const { values, bind } = useFields({ restart_delays: false, ignore_idle_clients: false, only_chosen: false, accept_differences: false })
   const label = how === 'finish' ? 'Finish' : 'Abort'
   return (
-    <Dialog title={label + ' the migration'} label={label} danger={how === 'abort'} close={close} send={() => call('POST', 'brokerd/migration/' + how, values)}>
+    <Dialog title={label + ' the migration'} label={label} danger={how === 'abort'} close={close}
+      send={() => call<{ warnings: string[] }>('POST', 'brokerd/migration/' + how, values).then(r => warn(r.warnings))}>
       <p>All messages move {how === 'finish' ? 'here' : 'back to RabbitMQ'}. The migration ends when the other broker has no message and no client left.</p>
       <Check label="Also move messages in retry queues; their delays start over" {...bind('restart_delays')} />
       <Check label="Do not wait for clients that have not published" {...bind('ignore_idle_clients')} />

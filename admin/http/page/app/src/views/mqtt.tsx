@@ -1,10 +1,11 @@
 import { useState } from 'preact/hooks'
 import { call, path, query } from '../api'
-import { ago, bytes, count, duration, plural } from '../format'
+import { bytes, count, duration, plural } from '../format'
 import { type Column, List } from '../list'
 import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
+import { Ago } from '../time'
 import { Badge, Card, Dialog, Name, Table, tell, Wait } from '../ui'
 import { Device } from './device'
 
@@ -91,7 +92,7 @@ function Retained({ vhost, editable }: { vhost: string; editable: boolean }) {
               ['Payload', m => <Name>{m.preview}</Name>],
               ['Size', m => bytes(m.payload_bytes), true],
               ['QoS', m => m.qos, true],
-              ['Published', m => ago(m.published)],
+              ['Published', m => <Ago at={m.published} />],
               ['Expires', m => (m.expires ? 'in ' + duration(Math.max(0, m.expires - Date.now())) : 'never')],
               ['Actions', m => editable && <button type="button" onClick={() => remove(m.topic)}>Delete</button>],
             ]} />

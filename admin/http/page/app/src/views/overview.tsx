@@ -1,3 +1,4 @@
+import { useState } from 'preact/hooks'
 import { Chart, Charts, type Details, useRange } from '../chart'
 import { count, plural, rate } from '../format'
 import { type Polled, usePoll } from '../poll'
@@ -7,7 +8,8 @@ import { Card, explain, Name, Notice, Table, Tile, Wait } from '../ui'
 import { type Served, Growth, whyText } from '../why'
 import { NoLeader, UnfinishedUpgrade, Unfit } from './cluster'
 import { Stoppages } from './doctor'
-import { LossBanner } from './losses'
+import { LossBanner, useRecentLosses } from './losses'
+import { MigrationBanner, useMigration } from './migrating'
 import { type Cluster, NodeLink, Nodes } from './node'
 import { StandbyPanel } from './standby'
 
@@ -28,16 +30,20 @@ export function OverviewView() {
   const { monitor } = useSession()
   const { range, choose, history } = useRange()
   const overview = usePoll<Overview>('overview' + history)
-  const attention = usePoll<Attention>('brokerd/attention')
+  const [expanded, expand] = useState(false)
+  const attention = usePoll<Attention>('brokerd/attention' + (expanded ? '?count=1000' : ''))
+  const losses = useRecentLosses({})
+  const migration = useMigration(1)
   return (
     <>
       <h1>Overview</h1>
       {monitor && <Alarms />}
       {monitor && <Stoppages />}
-      <LossBanner />
+      <LossBanner of={losses} />
+      <MigrationBanner of={migration} />
       {monitor && <StandbyPanel />}
       {attention.data && <DownQueues of={attention.data} />}
-      <Diagnoses of={attention} />
+      <Diagnoses of={attention} expand={expanded ? undefined : () => expand(true)} />
       <Wait of={overview}>
         {o => {
           const messages = o.message_stats ?? {}
@@ -111,7 +117,7 @@ function DownQueues({ of: { down, down_count } }: { of: Attention }) {
   )
 }
 
-function Diagnoses({ of }: { of: Polled<Attention> }) {
+function Diagnoses({ of, expand }: { of: Polled<Attention>; expand?: () => void }) {
   return (
     <Card title="Queues that need attention" actions={<small>last 30 s</small>}>
       <Wait of={of}>
@@ -126,7 +132,7 @@ function Diagnoses({ of }: { of: Polled<Attention> }) {
                 </li>
               ))}
             </ol>
-            {total_count > items.length && <p><a href={to(['queues'], { sort: 'messages', reverse: true })}>{count(total_count - items.length)} more</a></p>}
+            {total_count > items.length && <p><button type="button" class="link" disabled={!expand} onClick={expand}>{count(total_count - items.length)} more</button></p>}
           </>
         )}
       </Wait>

@@ -1,25 +1,26 @@
 import { useState } from 'preact/hooks'
-import { call, path, query } from '../api'
+import { call, notFound, path, query } from '../api'
 import { Chart, Charts, useRange } from '../chart'
 import { bytes, count, elapsed, exact, plural, rate } from '../format'
 import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Check, Dialog, Features, Field, Name, Notice, Select, Table, Tile, tell, useFields, Wait } from '../ui'
-import { type Flow, Growth, remedyText, severity, whyText } from '../why'
+import { Changes, type Flow, Growth, remedyText, severity, whyText } from '../why'
 import { type Access, Bind, Bindings } from './bindings'
 import { DryRun } from './effects'
 import { type Consumer, Groups } from './groups'
 import { MoveMessages } from './links'
-import { Books, LossBanner, type QueueBooks } from './losses'
+import { Books, LossBanner, type QueueBooks, useRecentLosses } from './losses'
 import { Delayed, PauseButton } from './mend'
 import { Messages, Publish } from './messages'
+import { MigrationBanner, useMigration } from './migrating'
 import { type Cluster, NodeLink } from './node'
 import { capacity, flow, type Queue, QueueState } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
 import { Traits } from './traits'
-import { Kept, keptFor, remove } from './undo'
+import { Gone, Kept, keptFor, remove } from './undo'
 
 export interface Setting {
   key: string
@@ -30,6 +31,7 @@ export interface Setting {
 }
 
 type Summary = Flow & {
+  changes?: string[]
   books?: QueueBooks
   settings: Setting[]
   defaults?: Setting[]
@@ -50,6 +52,8 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const queue = usePoll<Queue & { consumer_details: Consumer[]; paused?: boolean; messages_delayed?: number }>(path`queues/${vhost}/${name}` + history)
   const { data: summary } = usePoll<Summary>(path`brokerd/queues/${vhost}/${name}`)
   const { data: cluster } = usePoll<Cluster>(administrator && monitor ? 'brokerd/cluster' : null, 0)
+  const losses = useRecentLosses({ vhost, queue: name })
+  const migration = useMigration()
   const [question, ask] = useState<Question>('')
   const down = queue.data?.state === 'down'
   const stream = queue.data?.type === 'stream'
@@ -82,13 +86,16 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
       {summary && !summary.stream && (
         <div class="diagnosis"><Notice kind={severity(summary)}>
           {summary.why !== 'down' && <>Last 30 s: <Growth of={summary} /> · </>}{whyText(summary)} {remedyText(summary)}
+          <Changes of={summary.changes} />
         </Notice></div>
       )}
-      <LossBanner vhost={vhost} queue={name} />
+      <LossBanner of={losses} />
+      <MigrationBanner of={migration} queue={{ vhost, name }} />
       {summary?.moving_to && <Notice>Moving to <Name>{summary.moving_to}</Name>: {plural(summary.messages_copied ?? 0, 'message')} copied.</Notice>}
-      <Wait of={queue}>
+      {notFound(queue.error) ? <Gone vhost={vhost} kind="queue" name={name} /> : <Wait of={queue}>
         {q => {
           const stats = q.message_stats ?? {}
+          const declared = q.arguments?.['x-queue-type'] ?? q.type
           return (
             <>
               {stream ? <StreamTiles of={summary?.stream} /> : <div class="tiles">
@@ -117,16 +124,16 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
               {may?.read && !down && summary?.settings.some(s => s.key === 'group-by' && !s.ignored) &&
                 <Groups vhost={vhost} queue={name} consumers={q.consumer_details} />}
               {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} stream={stream} />}
-              {may?.read && (undo || keptFor('replay', summary?.settings)) && <Kept vhost={vhost} queue={name} />}
+              {may?.read && (undo || keptFor('replay', summary?.settings)) && <Kept vhost={vhost} kind="queue" name={name} />}
               <Consumers of={q.consumer_details} />
               <Books vhost={vhost} queue={name} data={summary?.books} />
               {may?.read && !!q.messages_delayed && <Delayed of="queues" vhost={vhost} name={name} editable />}
               <Bindings vhost={vhost} queue={name} may={may} actions={may?.write && button('bind', 'Bind')} />
               <Card title="Details">
                 <dl class="facts">
-                  <div><dt>State</dt><dd><QueueState of={q} /></dd></div>
+                  <div><dt>State</dt><dd>{summary ? <QueueState of={summary} losses={losses} /> : q.state}</dd></div>
                   {q.members ? <Members of={q} /> : <div><dt>Node</dt><dd><NodeLink name={q.node} /></dd></div>}
-                  <div><dt>Type</dt><dd>{q.type}</dd></div>
+                  <div><dt>Type</dt><dd>{q.type}{declared !== q.type && `, declared as ${declared}`}</dd></div>
                   <div><dt>Features</dt><dd><Features of={q} /><Traits of={q} /></dd></div>
                   {!!q.consumers && <div><dt>Consumer capacity</dt><dd>{capacity(q)}</dd></div>}
                   <div><dt>Arguments</dt><dd><Arguments of={q.arguments} /></dd></div>
@@ -145,8 +152,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
             </>
           )
         }}
-      </Wait>
-      {queue.error && !queue.data && <Kept vhost={vhost} queue={name} />}
+      </Wait>}
     </>
   )
 }
@@ -197,13 +203,15 @@ function Consumers({ of }: { of: Consumer[] }) {
 /** Removal has in undo how long the queue's messages stay recoverable. */
 interface Removal { q: Queue; undo?: string; close: () => void }
 
+const placeOf = (q: Queue) => ({ vhost: q.vhost, kind: q.type === 'stream' ? 'stream' : 'queue', name: q.name })
+
 const foreverLabel = (undo: string) => `Erase forever; otherwise this can be undone for ${undo}`
 
 function Purge({ q, undo, close }: Removal) {
   const { values: v, bind } = useFields({ forever: false })
   return (
     <Dialog title="Purge this queue?" label={'Purge ' + (q.messages_ready === undefined ? 'messages' : plural(q.messages_ready, 'message'))} danger close={close}
-      send={() => remove(path`queues/${q.vhost}/${q.name}/contents` + query(v), { vhost: q.vhost, queue: q.name, reason: 'purged' })}>
+      send={() => remove(path`queues/${q.vhost}/${q.name}/contents` + query(v), placeOf(q), 'purged')}>
       <p>All {q.messages_ready !== undefined && exact(q.messages_ready)} messages that are ready in <Name>{q.name}</Name> will be deleted{!undo && ' permanently'}. Unacked messages stay.</p>
       {undo && <Check label={foreverLabel(undo)} {...bind('forever')} />}
     </Dialog>
@@ -215,7 +223,7 @@ function DeleteQueue({ q, undo, close }: Removal) {
   return (
     <Dialog title="Delete this queue?" label="Delete" danger close={close} send={async () => {
       if (q.messages !== 0 && v.name !== q.name) throw new Error('The name does not match.')
-      await remove(path`queues/${q.vhost}/${q.name}` + query({ 'if-empty': q.messages === 0, forever: v.forever }), { vhost: q.vhost, queue: q.name, reason: 'deleted' })
+      await remove(path`queues/${q.vhost}/${q.name}` + query({ 'if-empty': q.messages === 0, forever: v.forever }), placeOf(q), 'deleted')
       go('#/queues')
     }}>
       <p><Name>{q.name}</Name> will be deleted with its bindings{q.messages !== 0 && <> and <strong>{messagesOf(q)}</strong></>}{!!q.consumers && <>, and {plural(q.consumers, 'consumer')} will be cancelled</>}.</p>

@@ -6,6 +6,10 @@ import { go, to } from '../route'
 import { useSession } from '../session'
 import { Badge, Check, Dialog, Field, Name, readJSON, RowLink, Select, TextArea, tell, useFields } from '../ui'
 import type { Details } from '../chart'
+import { type Flow, severity, whyLabel, whyText } from '../why'
+import { type Loss, useRecentLosses } from './losses'
+import { AtRabbitMQ, MigrationBanner, useMigration } from './migrating'
+import type { Migration } from './migration'
 import { ShortNode } from './node'
 import { Traits } from './traits'
 
@@ -45,17 +49,26 @@ export const flow = (q: Queue, of: string) => rate(q.state === 'down' ? null : q
 /** capacity shows for how much of the time the consumers had room for the next message. */
 export const capacity = (q: Queue) => (q.consumers ? Math.round(100 * (q.consumer_capacity ?? 0)) + '%' : '–')
 
-export const QueueState = ({ of }: { of: Queue }) =>
-  of.state !== 'running' ? <Badge kind="bad">{of.state}</Badge> : of.paused ? <Badge kind="warn">paused</Badge> : <Badge kind="good">running</Badge>
+/** QueueState says "running" only of a queue that has no diagnosis and has lost nothing lately. */
+export function QueueState({ of: q, losses }: { of: Flow; losses: Loss[] }) {
+  const label = whyLabel(q)
+  const lost = losses.filter(l => l.kind === 'queue' && l.vhost === q.vhost && l.name === q.name).reduce((sum, l) => sum + l.messages, 0)
+  return (
+    <>
+      {(label || !lost) && <Badge kind={label ? severity(q) : 'good'} title={whyText(q)}>{label || 'running'}</Badge>}
+      {lost > 0 && <Badge kind="bad" title="in the last ten minutes"><a href={to(['losses'], { vhost: q.vhost, queue: q.name })}>lost {count(lost)}</a></Badge>}
+    </>
+  )
+}
 
-const columns: Column<Queue>[] = [
+const columnsWith = (losses: Loss[], migration?: Migration): Column<Queue & { diagnosis?: Flow }>[] => [
   { title: 'Name', field: 'name', show: q => <RowLink href={to(['queues', q.vhost, q.name])} name={q.name} /> },
   { title: 'Virtual host', field: 'vhost', show: q => <Name>{q.vhost}</Name> },
   { title: 'Type', field: 'type', show: q => q.type },
-  { title: 'State', field: 'state', more: ['paused'], show: q => <QueueState of={q} /> },
+  { title: 'State', field: 'state', more: ['diagnosis'], show: q => q.diagnosis && <QueueState of={q.diagnosis} losses={losses} /> },
   { title: 'Node', field: 'node', show: q => <ShortNode name={q.node} /> },
-  { title: 'Features', field: 'arguments', more: ['effective_policy_definition'], fixed: true, show: q => <Traits of={q} /> },
-  { title: 'Ready', field: 'messages_ready', number: true, show: q => count(q.messages_ready) },
+  { title: 'Features', field: 'arguments', more: ['effective_policy_definition', 'policy', 'operator_policy'], fixed: true, show: q => <Traits of={q} /> },
+  { title: 'Ready', field: 'messages_ready', number: true, show: q => <>{count(q.messages_ready)}<AtRabbitMQ of={migration} queue={q} /></> },
   { title: 'Unacked', field: 'messages_unacknowledged', number: true, show: q => count(q.messages_unacknowledged) },
   { title: 'Total', field: 'messages', number: true, extra: true, show: q => count(q.messages) },
   { title: 'Incoming', field: 'message_stats.publish_details.rate', number: true, show: q => flow(q, 'publish') },
@@ -73,9 +86,12 @@ const columns: Column<Queue>[] = [
 export function QueuesView({ vhost }: { vhost: string }) {
   const { may } = useSession()
   const [declaring, declare] = useState(false)
+  const migration = useMigration()
+  const columns = columnsWith(useRecentLosses({ vhost }), migration)
   return (
     <>
       <h1>Queues</h1>
+      <MigrationBanner of={migration} />
       <List dense name="queues" path={vhost ? path`queues/${vhost}` : 'queues'} columns={vhost ? columns.filter(c => c.field !== 'vhost') : columns}
         rowKey={q => q.vhost + '\0' + q.name} sort="messages_ready" empty="No queues."
         actions={may('configure').length > 0 && <button type="button" class="primary" onClick={() => declare(true)}>Add a new queue</button>} />

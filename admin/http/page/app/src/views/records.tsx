@@ -5,6 +5,7 @@ import { count } from '../format'
 import { usePoll } from '../poll'
 import { go, to, useRoute } from '../route'
 import { useSession } from '../session'
+import { readTime, Time } from '../time'
 import { Badge, Card, Field, Name, Notice, Select, Table, useFields, Wait } from '../ui'
 import { type AuditEntry, Sentence } from './sentence'
 
@@ -24,9 +25,6 @@ interface Audit extends Answer {
   entries: AuditEntry[]
 }
 
-/** when shows local time in a form that sorts. */
-const when = (at: number) => new Date(at).toLocaleString('sv') + '.' + String(at % 1000).padStart(3, '0')
-
 /** roomy keeps long texts in other columns from breaking a short name. */
 const roomy = { minWidth: '8em' }
 
@@ -40,7 +38,7 @@ function Search<T extends Answer>({ address, children }: { address: string; chil
         <>
           {answer.gaps.map((g, i) => (
             <Notice key={i} kind="warn">
-              Records of <Name none="all nodes">{g.node}</Name> may be missing {g.from && `from ${when(g.from)} `}until {when(g.to)}: {g.reason}.
+              Records of <Name none="all nodes">{g.node}</Name> may be missing {g.from && <>from <Time at={g.from} /> </>}until <Time at={g.to} />: {g.reason}.
             </Notice>
           ))}
           {children(answer)}
@@ -54,6 +52,8 @@ const events = ['published', 'unroutable', 'enqueued', 'refused', 'duplicate', '
 
 const tones: Record<string, 'good' | 'info' | 'warn'> = { published: 'info', enqueued: 'info', delivered: 'info', released: 'info', acked: 'good', requeued: 'warn' }
 
+const someTime = '2026-01-31T12:00:00Z'
+
 export function HistoryView({ vhost }: { vhost: string }) {
   const { vhosts, monitor } = useSession()
   const given = useRoute().query
@@ -62,7 +62,8 @@ export function HistoryView({ vhost }: { vhost: string }) {
   const asked = { message_id: of('message_id'), correlation_id: of('correlation_id'), queue: of('queue'), user: of('user'), event: of('event'), since: of('since'), until: of('until') }
   const { values, bind } = useFields({ vhost: within, ...asked })
   const [round, again] = useState(0)
-  const address = path`brokerd/history/${within}` + query({ ...asked, since: Date.parse(asked.since) || '', until: Date.parse(asked.until) || '' })
+  const unreadable = [asked.since, asked.until].find(text => text && isNaN(readTime(text)))
+  const address = path`brokerd/history/${within}` + query({ ...asked, since: readTime(asked.since) || '', until: readTime(asked.until) || '' })
   return (
     <>
       <h1>Message history</h1>
@@ -74,11 +75,12 @@ export function HistoryView({ vhost }: { vhost: string }) {
         <Field label="Queue" {...bind('queue')} />
         <Field label="By user" {...bind('user')} />
         <Select label="Event" options={[['', 'All'], ...events]} {...bind('event')} />
-        <Field label="Since" type="datetime-local" {...bind('since')} />
-        <Field label="Until" type="datetime-local" {...bind('until')} />
+        <Field label="Since (UTC)" placeholder={someTime} size={24} {...bind('since')} />
+        <Field label="Until (UTC)" placeholder={someTime} size={24} {...bind('until')} />
         <button class="primary" disabled={!query({ ...values, vhost: '' })}>Search</button>
       </form>
-      {query(asked) && (
+      {unreadable && <Notice kind="bad"><Name>{unreadable}</Name> is not a time, such as {someTime}.</Notice>}
+      {query(asked) && !unreadable && (
         <Search<History> key={round + address} address={address}>
           {h => (
             <Card title="Events">
@@ -86,7 +88,7 @@ export function HistoryView({ vhost }: { vhost: string }) {
               {h.truncated && <Notice>There are too many events. These are the first.</Notice>}
               {h.events.length === 0 ? <p class="empty">No record of such a message.</p> : (
                 <Table rows={h.events} columns={[
-                  ['Time', e => when(e.time)],
+                  ['Time', e => <Time at={e.time} />],
                   ['Event', e => <div><Badge kind={tones[e.event] ?? 'bad'}>{e.event}</Badge><Quiet>{e.detail}</Quiet></div>],
                   ['Message id', e => <Name none="">{e.message_id}</Name>],
                   ['Exchange and key', e => (e.event === 'published' || !e.queue) && <div><Name>{e.exchange}</Name><Quiet>{e.routing_key}</Quiet></div>],
@@ -129,7 +131,7 @@ export function AuditView({ vhost }: { vhost: string }) {
             {!a.enabled && <Notice>This node keeps no audit trail: <code>audit.retention</code> is 0, or an upgrade from 0.3.0 is not finished.</Notice>}
             {a.entries.length === 0 ? <p class="empty">No entry matches.</p> : (
               <Table rows={[...a.entries].reverse()} columns={[
-                ['Time', e => <span class="number">{when(e.time)}</span>],
+                ['Time', e => <Time at={e.time} />],
                 ['What happened', e => <Sentence of={e} />],
                 ['From', e => <>{e.address} <span class="quiet number">{e.protocol}</span></>],
               ]} />

@@ -1,6 +1,6 @@
 import { Name } from '../ui'
 
-export type AuditEntry = { time: number } & Record<'action' | 'vhost' | 'object' | 'user' | 'address' | 'protocol' | 'detail' | 'error', string>
+export type AuditEntry = { time: number; messages?: number; uncounted?: boolean } & Record<'action' | 'vhost' | 'object' | 'user' | 'address' | 'protocol' | 'detail' | 'error', string>
 
 /** phrases has the actions whose names do not read as a verb and the kind of their object. */
 const phrases: Record<string, string> = {
@@ -47,9 +47,16 @@ function details(e: AuditEntry): string {
   }
 }
 
+/** removed counts the messages that went, unless the entry's detail has the same number. */
+function removed({ messages = 0, uncounted, detail }: AuditEntry): string {
+  const counted = messages + (messages === 1 ? ' message' : ' messages')
+  if (uncounted) return messages ? 'at least ' + counted : 'an unknown number of messages'
+  return messages && !detail.startsWith(counted) ? counted : ''
+}
+
 /** Sentence says who did what. Its tooltip has the entry as it is stored. */
 export function Sentence({ of: e }: { of: AuditEntry }) {
-  const more = details(e)
+  const more = [details(e), removed(e)].filter(Boolean).join(', ')
   const object = e.object || (e.action === 'PublishMessage' && 'amq.default')
   return (
     <div title={e.action + ' ' + e.detail}>

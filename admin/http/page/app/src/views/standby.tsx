@@ -1,6 +1,7 @@
 import { count, elapsed } from '../format'
 import { usePoll } from '../poll'
 import type { Role, Session } from '../session'
+import { Time } from '../time'
 import { Badge, Card, explain, Name, Notice, Table } from '../ui'
 
 interface Pair {
@@ -10,6 +11,8 @@ interface Pair {
   complete_until: number | null
   lag_seconds: number
   error: string
+  remedy: string
+  primary_went_back: boolean
   rescue_pending: boolean
   missing_since: number | null
   kept_count: number
@@ -35,8 +38,6 @@ export function RoleBanner() {
 /** longLag is the lag in seconds from which the doctor warns. */
 const longLag = 30
 
-const when = (at: number) => new Date(at).toLocaleString([], { timeZoneName: 'short' })
-
 export function StandbyPanel() {
   const { data: s, error } = usePoll<Pair>('brokerd/standby')
   if (!s || s.role === 'none') return null
@@ -44,17 +45,14 @@ export function StandbyPanel() {
   return (
     <Card title="Standby" id="standby">
       {(error || s.error) && <Notice kind="bad"><bdi>{error ? explain(error) : s.error}</bdi></Notice>}
-      {s.kept_count > 0 && (
-        <Notice kind="bad">
-          The standby keeps {count(s.kept_messages)} messages of {count(s.kept_count)} queues that the primary has lost.
-          Run <code>brokerctl standby hand-back</code> on the standby.
-        </Notice>
-      )}
+      {s.primary_went_back && <Notice kind="bad">The primary has gone back to an earlier state, and the standby copies nothing.</Notice>}
+      {s.kept_count > 0 && <Notice kind="bad">The standby keeps {count(s.kept_messages)} messages of {count(s.kept_count)} queues that the primary has lost.</Notice>}
+      {s.remedy && <Notice kind="warn"><strong>What to do:</strong> <bdi>{s.remedy}</bdi></Notice>}
       {!copying && <Recovery of={s} />}
       <dl class="facts">
         <div><dt>This cluster</dt><dd>{s.role}</dd></div>
         <div><dt>Other cluster</dt><dd><Name>{s.partner}</Name>{s.partner_role !== 'unknown' && `, last seen as ${s.partner_role}`}</dd></div>
-        {copying && <div><dt>Complete until</dt><dd>{s.complete_until ? when(s.complete_until) : 'no complete copy is known'}</dd></div>}
+        {copying && <div><dt>Complete until</dt><dd>{s.complete_until ? <Time at={s.complete_until} /> : 'no complete copy is known'}</dd></div>}
         {copying && s.complete_until && <div><dt>Lag</dt><dd><Badge kind={s.error || s.lagging_count || s.lag_seconds > longLag ? 'warn' : 'good'}>{elapsed(s.lag_seconds * 1000)}</Badge></dd></div>}
       </dl>
       {s.lagging.length > 0 && (
@@ -75,7 +73,7 @@ function Recovery({ of: s }: { of: Pair }) {
   if (s.role === 'superseded') return <Notice kind="warn">This cluster may hold messages that its successor lacks. Run <code>brokerctl standby rescue</code> here.</Notice>
   return (
     <Notice kind="warn">
-      {s.missing_since ? `Messages confirmed from ${when(s.missing_since)} on` : 'The copy was incomplete, so any message'} may be missing.
+      {s.missing_since ? <>Messages confirmed from <Time at={s.missing_since} /> on</> : 'The copy was incomplete, so any message'} may be missing.
       Run <code>brokerctl standby rescue</code> on the former primary.
     </Notice>
   )

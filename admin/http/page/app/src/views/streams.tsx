@@ -1,10 +1,11 @@
 import { useEffect, useState } from 'preact/hooks'
 import { call, path } from '../api'
-import { ago, bytes, count, exact, plural, rate } from '../format'
+import { bytes, count, exact, plural, rate } from '../format'
 import { type Column, List } from '../list'
 import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
+import { Ago } from '../time'
 import { Badge, Card, Dialog, explain, Field, Name, Notice, Table, Tile, tell, useFields } from '../ui'
 import { ShortNode } from './node'
 import { DeclareQueue, type Queue } from './queues'
@@ -89,7 +90,7 @@ export function StreamTiles({ of = {} }: { of?: Stats }) {
       <div class="tiles">
         <Tile label="Messages">{count(of.messages)}</Tile>
         <Tile label="Size">{bytes(of.bytes)}</Tile>
-        <Tile label="Oldest">{of.first_time ? ago(of.first_time) : '–'}</Tile>
+        <Tile label="Oldest">{of.first_time ? <Ago at={of.first_time} /> : '–'}</Tile>
         <Tile label="Retention">{retention(of)}</Tile>
         <Tile label="Incoming">{rate(of.publish_rate ?? null)}</Tile>
         <Tile label="Highest lag">{count(of.lag)}</Tile>
@@ -113,7 +114,7 @@ export function Positions({ vhost, name, of, editable }: Named & { of: StreamDet
           ['Consumer', o => <><Name>{o.name}</Name> {o.missed > 0 && <Badge kind="bad">missed {count(o.missed)}</Badge>}</>],
           ['Last processed', o => exact(o.offset), true],
           ['Lag', o => count(o.lag), true],
-          ['Stored', o => (o.stored ? ago(o.stored) : '–')],
+          ['Stored', o => (o.stored ? <Ago at={o.stored} /> : '–')],
           ['Actions', o => editable && (
             <><button type="button" onClick={() => reset(o.name)}>Reset</button> <button type="button" onClick={() => forget(o.name)}>Forget</button></>
           )],

@@ -3,6 +3,7 @@ import { ask } from '../api'
 import { bytes } from '../format'
 import { to } from '../route'
 import { useSession } from '../session'
+import { Time } from '../time'
 import { Badge, explain, Field, Name, Notice, Select, useFields } from '../ui'
 
 interface Step {
@@ -81,7 +82,7 @@ export function TraceView({ vhost }: { vhost: string }) {
           <tbody>
             {steps.map((s, i) => (
               <tr key={i}>
-                <td data-label="Time">{new Date(s.time).toISOString().slice(11, 23)}</td>
+                <td data-label="Time"><Time at={s.time} /></td>
                 <td data-label="Step"><Badge kind={s.step === 'dead_letter' ? 'bad' : s.step === 'ack' ? 'good' : 'info'}>{words[s.step] ?? s.step}</Badge> {s.redelivered && 'redelivered'}</td>
                 <td data-label="Message"><Name none="(no routing key)">{s.routing_key}</Name> <span class="quiet">{s.message_id && <>id <bdi>{s.message_id}</bdi>, </>}{bytes(s.payload_bytes)}</span></td>
                 <td data-label="Exchange / queue">

@@ -1,9 +1,12 @@
-import { useEffect, useState } from 'preact/hooks'
+import type { ComponentChildren } from 'preact'
+import { useEffect, useMemo, useState } from 'preact/hooks'
 import { accepted, call, path } from '../api'
-import { ago, duration, exact, plural } from '../format'
+import { duration, exact, plural } from '../format'
 import { usePoll } from '../poll'
 import { go, to } from '../route'
-import { Card, Dialog, explain, Field, Name, Notice, Table, tell, useFields } from '../ui'
+import { useSession } from '../session'
+import { Time } from '../time'
+import { Card, Dialog, explain, Field, InVHost, Name, Notice, Table, tell, useFields, Wait } from '../ui'
 
 type Setting = { key: string; value: unknown; ignored?: string }
 
@@ -11,70 +14,174 @@ type Setting = { key: string; value: unknown; ignored?: string }
 export const keptFor = (key: string, settings?: Setting[]) =>
   settings?.find(s => s.key === key && !s.ignored && s.value !== 'off')?.value as string | undefined
 
-interface Mistake { vhost: string; queue: string; reason: string; since?: number }
+/** Place is a queue, stream or exchange, which may be deleted. */
+interface Place { vhost: string; kind: string; name: string }
 
-/** restore throws the warnings, so that they stay on the screen. */
-async function restore({ vhost, queue, reason, since }: Mistake) {
-  const r = await call<{ restored: number; warnings: string[] }>('POST', path`brokerd/undo/${vhost}/${queue}`, { reasons: [reason], since })
-  const text = plural(r.restored, 'message') + ' restored.'
-  go(to(['queues', vhost, queue]))
-  if (r.warnings.length) throw new Error(`${text} But ${r.warnings.join('; ')}.`)
-  tell(text)
+/** Offer selects kept messages. The broker makes it, and takes it back unchanged. */
+export interface Offer extends Place {
+  reasons: string[]
+  since?: number | null
+  messages?: number
+  command?: string
 }
 
-let offer = (_: Mistake) => {}
+interface Outcome { restored: number; declared: boolean; warnings: string[] }
 
-/** remove purges or deletes a queue by a route, and offers to undo that if the broker can. */
-export async function remove(route: string, m: Mistake) {
+const viewOf = (p: Place) => to([p.kind + 's', p.vhost, p.name])
+
+/** PlaceLink has no link for the names that stand for many queues, nor in a deleted virtual host. */
+export function PlaceLink({ of: p }: { of: Place }) {
+  const linked = useSession().vhosts.some(v => v.name === p.vhost) && !['(temporary)', '(others)'].includes(p.name)
+  return <>{linked ? <a href={viewOf(p)}><Name>{p.name}</Name></a> : <Name>{p.name}</Name>} <small>{p.kind} in <Name none="a deleted vhost">{p.vhost}</Name></small></>
+}
+
+const send = (o: Offer, dry_run: boolean, signal?: AbortSignal) => call<Outcome>('POST', path`brokerd/undo/${o.vhost}/${o.name}`, { ...o, dry_run }, signal)
+
+interface Note { text: string; kind: 'info' | 'warn'; offer?: Offer; busy?: boolean }
+
+let pin = (_?: Note) => {}
+
+/** restore pins its warnings, because the view that asked for it may be gone by then. */
+async function restore(o: Offer) {
+  const r = await send(o, false)
+  const text = (r.declared ? `The ${o.kind} and ` : '') + plural(r.restored, 'message') + ' restored.'
+  if (r.warnings.length) pin({ text: `${text} But ${r.warnings.join('; ')}.`, kind: 'warn' })
+  else tell(text)
+}
+
+/** remove purges or deletes by a route, and offers to undo that if the broker can. */
+export async function remove(route: string, place: Place, reason: string) {
   const since = (await accepted('DELETE', route)).headers.get('X-Brokerd-Kept-Since')
-  if (since) offer({ ...m, since: Number(since) })
-  else tell(`Queue ${m.reason}.`)
+  const text = `${place.kind === 'exchange' ? 'Exchange' : 'Queue'} ${reason}.`
+  if (since) pin({ text, kind: 'info', offer: { ...place, reasons: [reason], since: Number(since) } })
+  else tell(text)
 }
 
 /** UndoOffer stays on every view until it is used or dismissed. */
 export function UndoOffer() {
-  const [m, set] = useState<Mistake & { busy?: boolean; error?: string }>()
-  useEffect(() => { offer = set }, [])
-  const undo = (m: Mistake) => {
-    set({ ...m, busy: true })
-    restore(m).then(() => set(undefined), e => set({ ...m, error: explain(e) }))
+  const [note, set] = useState<Note>()
+  useEffect(() => { pin = set }, [])
+  if (!note) return null
+  const undo = async (offer: Offer) => {
+    set({ ...note, busy: true })
+    try {
+      await restore(offer)
+      set(now => (now?.offer === offer ? undefined : now))
+      go(viewOf(offer))
+    } catch (e) {
+      set({ text: explain(e as Error), kind: 'warn', offer })
+    }
   }
-  return m ? (
+  return (
     <div class="told offer" role="status">
-      <Notice kind={m.error ? 'warn' : 'info'}>
-        {m.error ?? `Queue ${m.reason}.`}{' '}
-        <button type="button" disabled={m.busy} onClick={() => undo(m)}>{m.busy ? 'Restoring…' : 'Undo'}</button>{' '}
+      <Notice kind={note.kind}>
+        {note.text}{' '}
+        {note.offer && <button type="button" disabled={note.busy} onClick={() => undo(note.offer!)}>{note.busy ? 'Restoring…' : 'Undo'}</button>}{' '}
         <button type="button" onClick={() => set(undefined)}>Dismiss</button>
       </Notice>
     </div>
-  ) : null
+  )
 }
 
-interface Entry { reason: string; messages: number; last?: number; expires?: number }
-
-/** Kept lists what can be brought back to a queue, which may be deleted. */
-export function Kept({ vhost, queue }: { vhost: string; queue: string }) {
-  const { data } = usePoll<{ kept: Entry[]; gaps: { messages: number; cause: string }[] }>(path`brokerd/undo/${vhost}/${queue}`)
-  const [reason, ask] = useState('')
-  const { values: v, bind } = useFields({ minutes: '' })
-  if (!data || (!data.kept.length && !data.gaps.length && !reason)) return null
+/** Restore shows a dry run of an offer, and then carries it out. */
+export function Restore({ offer, close, children }: { offer: Offer; close: () => void; children?: ComponentChildren }) {
+  const [tried, set] = useState<{ offer: Offer; plan?: Outcome; error?: string }>()
+  useEffect(() => {
+    const end = new AbortController()
+    send(offer, true, end.signal).then(plan => set({ offer, plan }), e => end.signal.aborted || set({ offer, error: explain(e) }))
+    return () => end.abort()
+  }, [offer])
+  const { plan, error } = tried?.offer === offer ? tried : {}
   return (
-    <Card title="Recoverable messages">
-      {data.gaps.map((g, i) => <Notice key={i} kind="warn">{plural(g.messages, 'message')} cannot be brought back: {g.cause}.</Notice>)}
-      <Table rows={data.kept} columns={[
-        ['Reason', e => e.reason.replace('_', ' ')],
-        ['Messages', e => exact(e.messages), true],
-        ['Latest', e => (e.last ? ago(e.last) : 'now')],
-        ['Oldest is erased in', e => (e.expires ? duration(Math.max(e.expires - Date.now(), 0)) : '–')],
-        ['Action', e => <button type="button" onClick={() => ask(e.reason)}>Restore</button>],
-      ]} />
-      {reason && (
-        <Dialog title="Restore these messages?" label="Restore" close={() => ask('')}
-          send={() => restore({ vhost, queue, reason, since: v.minutes ? Date.now() - Number(v.minutes) * 60_000 : undefined })}>
-          <p>They go to the end of <Name>{queue}</Name>, marked as redelivered.</p>
-          <Field label="Only the last minutes" type="number" min="1" placeholder="all" {...bind('minutes')} />
-        </Dialog>
+    <Dialog title={<>Restore to <Name>{offer.name}</Name><InVHost name={offer.vhost} /></>} label="Restore" disabled={!plan && !error} close={close} send={() => restore(offer)}>
+      {!plan && !error && <p class="quiet" aria-busy="true">Counting …</p>}
+      {plan && (
+        <p>
+          This brings back {plan.declared && `the ${offer.kind} and `}<strong>{plural(plan.restored, 'message')}</strong> ({offer.reasons.join(', ')}).
+          {offer.kind === 'queue' && ' They go to the end of the queue, marked as redelivered.'}
+        </p>
       )}
+      {[error, ...plan?.warnings ?? []].map(text => text && <Notice kind="warn" key={text}><bdi>{text}</bdi></Notice>)}
+      {children}
+      {offer.command && <p><small>The same as <code>{offer.command}</code></small></p>}
+    </Dialog>
+  )
+}
+
+/** RestoreLatest lets the user narrow an offer down. */
+function RestoreLatest({ offer, close }: { offer: Offer; close: () => void }) {
+  const { values: { minutes }, bind } = useFields({ minutes: '' })
+  const narrowed = useMemo(() => (minutes ? { ...offer, since: Date.now() - Number(minutes) * 60_000, command: undefined } : offer), [minutes])
+  return (
+    <Restore offer={narrowed} close={close}>
+      {offer.kind === 'queue' && <Field label="Only the last minutes" type="number" min="1" placeholder="all" {...bind('minutes')} />}
+    </Restore>
+  )
+}
+
+interface Bins {
+  kept: { reason: string; messages: number; last?: number; expires?: number; restore: Offer }[]
+  gaps: { vhost: string; queue: string; messages: number; cause: string }[]
+  unreachable_nodes: string[]
+}
+
+function BinsCard({ of: { kept, gaps, unreachable_nodes }, title }: { of: Bins; title?: string }) {
+  const [offer, ask] = useState<Offer>()
+  const { may } = useSession()
+  if (!kept.length && !gaps.length && !unreachable_nodes.length && !offer) return null
+  return (
+    <Card title={title}>
+      {unreachable_nodes.length > 0 && <Notice kind="warn">There may be more: no answer from {unreachable_nodes.join(', ')}.</Notice>}
+      {gaps.map((g, i) => <Notice key={i} kind="warn">{plural(g.messages, 'message')} of <Name>{g.queue}</Name><InVHost name={g.vhost} /> cannot be brought back: {g.cause}.</Notice>)}
+      {kept.length > 0 && <Table rows={kept} columns={[
+        ['Place', e => <PlaceLink of={e.restore} />],
+        ['Reason', e => e.reason],
+        ['Messages', e => exact(e.messages), true],
+        ['Latest', e => (e.last ? <Time at={e.last} /> : 'now')],
+        ['Oldest is erased in', e => (e.expires ? duration(e.expires - Date.now()) : '–')],
+        ['Action', e => may('write').includes(e.restore.vhost) && <button type="button" class="small" onClick={() => ask(e.restore)}>Restore</button>],
+      ]} />}
+      {offer && <RestoreLatest offer={offer} close={() => ask(undefined)} />}
     </Card>
+  )
+}
+
+/** useBins returns what is kept of one place. A queue and an exchange may have the same name. */
+function useBins({ vhost, kind, name }: Place): Bins | undefined {
+  const { data } = usePoll<Bins>(path`brokerd/undo/${vhost}/${name}`)
+  return data && { ...data, kept: data.kept.filter(e => (e.restore.kind === 'exchange') === (kind === 'exchange')) }
+}
+
+/** Kept lists what can be brought back to a place that exists. */
+export function Kept(place: Place) {
+  const bins = useBins(place)
+  return bins ? <BinsCard of={bins} title="Recoverable messages" /> : null
+}
+
+/** Gone is the view of a place that does not exist. */
+export function Gone(place: Place) {
+  const bins = useBins(place)
+  const deleted = bins?.kept.find(e => e.reason === 'deleted')
+  return (
+    <>
+      <Notice kind="warn">
+        {deleted ? `This ${deleted.restore.kind} was deleted, and can be restored.` : `There is no such ${place.kind}.`}{' '}
+        <a href={to(['losses'], { vhost: place.vhost, [place.kind]: place.name })}>See what was lost</a>
+      </Notice>
+      {bins && <BinsCard of={bins} title="Recoverable messages" />}
+    </>
+  )
+}
+
+export function RecoverableView({ vhost }: { vhost: string }) {
+  return (
+    <>
+      <p class="crumbs"><a href="#/losses">Losses</a></p>
+      <h1>Recoverable</h1>
+      <p class="intro">Shows all that the policy keys <code>undo</code> and <code>replay</code> have kept, also of deleted queues.</p>
+      <Wait of={usePoll<Bins>(vhost ? path`brokerd/undo/${vhost}` : 'brokerd/undo', 15000)}>
+        {bins => <><BinsCard of={bins} />{bins.kept.length === 0 && <p class="empty">Nothing is kept.</p>}</>}
+      </Wait>
+    </>
   )
 }

@@ -1,0 +1,273 @@
+// From a symptom to its repair. oncall_test.go starts the node at PAGE with the data directory DATA, and builds brokerctl as CTL.
+
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { after, afterEach, before, test } from 'node:test'
+import { promisify } from 'node:util'
+import axe from 'axe-core'
+import { chromium } from 'playwright-core'
+import { eventually } from './eventually.js'
+
+const { PAGE, CTL, DATA, CHROMIUM = '/usr/bin/chromium' } = process.env
+const laptop = { width: 1366, height: 768 }
+const zone = 'America/New_York'
+
+let browser, page
+const troubles = []
+before(async () => {
+  for (const vhost of ['shop', 'depot', 'bare']) await api('PUT', 'vhosts/' + vhost, {})
+  for (const vhost of ['shop', 'depot']) await api('PUT', `policies/${vhost}/safety-net`, { pattern: '', definition: { undo: '1h', replay: '1h', history: '1h' } })
+  browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] })
+  page = await browser.newPage({ viewport: laptop, timezoneId: zone })
+  page.setDefaultTimeout(60_000)
+  page.on('pageerror', e => troubles.push(e.message))
+  await page.goto(PAGE)
+  for (const field of ['User', 'Password']) await page.getByLabel(field).fill('guest')
+  await press('Log in')
+  await page.getByRole('heading', { name: 'Overview' }).waitFor()
+})
+afterEach(() => page.setViewportSize(laptop)) // a failed test may have left another
+after(async () => {
+  await browser.close()
+  assert.deepEqual(troubles, [])
+})
+
+function request(method, path, body) {
+  return fetch(`${PAGE}/api/${path}`, { method, body: JSON.stringify(body), headers: { Authorization: 'Basic ' + btoa('guest:guest') } })
+}
+
+async function api(...args) {
+  const answer = await request(...args)
+  const text = await answer.text()
+  assert.ok(answer.ok, text)
+  return text && JSON.parse(text)
+}
+
+/** brokerctl splits its line at spaces, as a shell would. */
+async function brokerctl(line) {
+  const { stdout, stderr } = await promisify(execFile)(CTL, ['--data-dir', DATA, ...line.split(' ')], { env: { ...process.env, TZ: zone } })
+  return stdout + stderr
+}
+
+const message = (routing_key, payload, headers = {}) => ({ routing_key, payload, payload_encoding: 'string', properties: { message_id: payload, delivery_mode: 2, headers } })
+
+/** fill declares a queue, and publishes one message for each letter. */
+async function fill(vhost, queue, letters, args = {}) {
+  await api('PUT', `queues/${vhost}/${queue}`, { durable: true, arguments: args })
+  for (const letter of letters) await api('POST', `exchanges/${vhost}/amq.default/publish`, message(queue, letter))
+}
+
+const take = (queue, count, how) => api('POST', `queues/${queue}/get`, { count, ackmode: how + '_requeue_false', encoding: 'auto' })
+const holds = (queue, letters) => eventually(async () => assert.equal((await api('GET', `brokerd/queues/${queue}/messages`)).messages.map(m => m.payload).join(''), letters))
+
+/** stored waits until a number of messages is kept, and returns their entry. */
+const stored = (queue, reason, messages) => eventually(async () => {
+  const entry = (await api('GET', 'brokerd/undo/' + queue)).kept.find(e => e.reason === reason)
+  assert.deepEqual([entry?.messages, entry?.waiting], [messages, 0])
+  return entry
+})
+
+const visit = view => page.goto(`${PAGE}/#/${view}`)
+const press = (name, within = page) => within.getByRole('button', { name, exact: true }).click()
+const row = name => page.getByRole('row', { name })
+const dialog = () => page.getByRole('dialog')
+
+/** shows refreshes the page until it has an element. */
+const shows = locator => eventually(async () => {
+  if (await locator.isVisible()) return
+  await press('Refresh now')
+  assert.fail(`no ${locator} in ${await page.locator('main').innerText()}`)
+})
+
+async function restore(from, what) {
+  await shows(from.getByRole('button', { name: 'Restore' }))
+  await press('Restore', from)
+  await dialog().getByText('This brings back ' + what).waitFor()
+  await page.screenshot({ path: '../../dist/page/oncall-restore.png', animations: 'disabled' })
+  await press('Restore', dialog())
+  await dialog().waitFor({ state: 'detached' })
+}
+
+/** look takes pictures, and checks the width and the accessibility of a view. */
+async function look(name) {
+  for (const [variant, colorScheme, size] of [['phone', 'light', { width: 390, height: 768 }], ['dark', 'dark', laptop], ['laptop', 'light', laptop]]) {
+    await page.emulateMedia({ colorScheme })
+    await page.setViewportSize(size)
+    await eventually(async () => assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), size.width, `${name}, ${variant}`))
+    await page.screenshot({ path: `../../dist/page/oncall-${name}-${variant}.png` })
+  }
+  await page.evaluate(axe.source)
+  const { violations } = await page.evaluate(() => axe.run('main', { runOnly: ['wcag2a', 'wcag2aa'] }))
+  assert.deepEqual(violations.map(v => v.help + v.nodes[0].html), [], name)
+}
+
+test('a time on the page is the same instant in brokerctl and in the history', async () => {
+  await fill('shop', 'paid', 'abc')
+  await take('shop/paid', 3, 'ack')
+  const { last } = await stored('shop/paid', 'acknowledged', 3)
+  await eventually(() => assert.ok(Date.now() > last + 1000))
+  await api('PUT', 'exchanges/shop/deployed', { type: 'fanout', durable: true })
+  await visit('audit')
+  await shows(row('deployed'))
+  const time = await row('deployed').locator('[data-label=Time]').innerText()
+  assert.match(await brokerctl(`audit --since ${time}`), /deployed/)
+  assert.doesNotMatch(await brokerctl(`audit --until ${time}`), /deployed/)
+  assert.match(await brokerctl(`undo restore paid --vhost shop --reason acknowledged --dry-run --until ${time}`), /\b3 messages/)
+  const local = (await row('deployed').locator('time').getAttribute('title')).match(/\S+-0[45]:00$/)[0]
+  await look('audit')
+
+  await visit('history')
+  const search = async since => {
+    await page.getByLabel('Since').fill(since)
+    await press('Search')
+  }
+  for (const since of [time, local, time.replace('T', ' ').replace('Z', '')]) {
+    const [asked] = await Promise.all([page.waitForRequest(/brokerd\/history/), search(since)])
+    assert.equal(Number(new URL(asked.url()).searchParams.get('since')), Date.parse(time), since)
+  }
+  for (const since of ['1/2/2026 6:15 PM', '2026-02-30']) {
+    await search(since)
+    await page.getByText(since + ' is not a time').waitFor()
+  }
+})
+
+test('a loss names its virtual host, and leads to the restore of only its messages', async () => {
+  for (const vhost of ['shop', 'depot', 'bare']) {
+    await fill(vhost, 'orders', 'abcde')
+    await take(vhost + '/orders', 2, 'reject')
+  }
+  await api('DELETE', 'queues/shop/orders/contents')
+  await stored('shop/orders', 'purged', 3)
+  await stored('shop/orders', 'rejected', 2)
+  await visit('doctor')
+  for (const vhost of ['shop', 'depot']) await shows(page.getByRole('heading', { name: new RegExp(`'orders' has lost.*vhost ${vhost}`) }))
+  await look('doctor')
+  await visit('queues')
+  await shows(row(/orders shop classic (\D+ )?lost 2/))
+  assert.doesNotMatch(await row(/orders shop/).innerText(), /running/)
+  await visit('overview')
+  await page.locator('.losses .notice', { hasText: "'orders' in vhost shop has lost 2 messages" }).getByRole('link').click()
+  await restore(row(/in shop purged/), '3 messages')
+  await holds('shop/orders', 'cde')
+  await shows(row(/in shop purged restored/))
+  assert.equal(await row(/in shop purged/).getByRole('button').count(), 0)
+
+  await visit('losses')
+  await shows(row(/in bare rejected.*No restore: .*undo/))
+  assert.deepEqual(await row(/in bare rejected/).getByRole('button').allInnerTexts(), ['Accept'])
+  await row(/in depot rejected/).getByRole('link').click()
+  await page.getByText('in virtual host depot').waitFor()
+})
+
+test('queues that were deleted elsewhere are found and restored', async () => {
+  for (const [vhost, queue, letters] of [['shop', 'returns', 'xy'], ['depot', 'empty', '']]) {
+    await fill(vhost, queue, letters)
+    await api('DELETE', `queues/${vhost}/${queue}`)
+    await stored(`${vhost}/${queue}`, 'deleted', letters.length)
+  }
+  await visit('losses')
+  await page.getByRole('link', { name: 'All that is recoverable' }).click()
+  await shows(row(/empty queue in depot deleted/))
+  await look('recoverable')
+  await restore(row(/empty queue in depot deleted/), 'the queue and 0 messages')
+  await holds('depot/empty', '')
+
+  await page.getByRole('link', { name: 'returns' }).click()
+  await page.getByText('This queue was deleted, and can be restored.').waitFor()
+  assert.equal(await page.getByText('Not Found').count(), 0)
+  await look('deleted')
+  await restore(row('deleted'), 'the queue and 2 messages')
+  await holds('shop/returns', 'xy')
+  await visit('queues/shop/never')
+  await page.getByText('There is no such queue.').waitFor()
+})
+
+test('eight losses fit on a laptop, above a chart that names its span', async () => {
+  for (let i = 0; i < 8; i++) {
+    await fill('depot', 'prices.' + i, 'a')
+    await take('depot/prices.' + i, 1, 'reject')
+    await stored('depot/prices.' + i, 'rejected', 1)
+  }
+  await visit('losses')
+  await shows(row('prices.7'))
+  await look('losses')
+  const { y, height } = await page.locator('main .card tbody tr').nth(7).boundingBox()
+  assert.ok(y + height <= 660, `the eighth row ends at ${y + height}`) // the browser's bars take the rest
+  await page.getByText('Messages lost in the last day, per hour').waitFor()
+  await page.getByLabel('Time').selectOption('Last hour')
+  await page.getByText('Messages lost in the last hour, per minute').waitFor()
+  await eventually(async () => {
+    const markers = await page.locator('.u-marker:visible').evaluateAll(all => all.map(m => [getComputedStyle(m).backgroundColor, m.offsetWidth > 2 * m.offsetHeight]))
+    assert.deepEqual(markers, [['rgb(220, 38, 38)', true], ['rgb(217, 119, 6)', true]]) // strokes in the colours of the lines
+  })
+})
+
+test('a queue that refuses publishes ranks above longer ones, and the list says so', async t => {
+  for (let i = 0; i < 11; i++) await fill('bare', 'idle.' + i, 'ab')
+  await fill('bare', 'tickets', 'a', { 'x-max-length': 1, 'x-overflow': 'reject-publish' })
+  const publisher = setInterval(() => request('POST', 'exchanges/bare/amq.default/publish', message('tickets', 'b')).then(r => r.text()), 500)
+  t.after(() => clearInterval(publisher))
+  await visit('overview')
+  const lines = page.locator('.attention li')
+  await shows(lines.first().filter({ hasText: /^tickets.*Full, and refuses new messages\. No consumers/ }))
+  await look('overview')
+  await page.getByRole('button', { name: /^\d+ more$/ }).click()
+  await eventually(async () => assert.equal(await lines.filter({ hasText: /^idle\./ }).count(), 11))
+  await visit('queues')
+  await shows(row('tickets').locator('.badge.bad', { hasText: 'full, refuses' }))
+  await shows(row(/idle\.0 bare classic no consumers/))
+  await look('queues')
+  assert.ok((await api('GET', 'queues')).every(q => !('diagnosis' in q)), "RabbitMQ's route has the field only on request")
+})
+
+test('a queue shows its priorities, its policy, its last minute and its true type', async () => {
+  await fill('shop', 'urgent', '', { 'x-queue-type': 'classic', 'x-max-priority': 5 })
+  await visit('queues?name=urgent')
+  await shows(row(/urgent shop classic running/))
+  assert.deepEqual(await row('urgent').locator('[data-label=Features] .badge').allTextContents(), ['Pri', 'safety-net'])
+  await api('POST', 'brokerd/queues/shop/urgent/convert', { type: 'quorum' })
+  await visit('queues/shop/urgent')
+  await shows(page.getByText('quorum, declared as classic'))
+  await shows(row(/queue-type classic.*has no effect: the queue is now a quorum queue/))
+  await api('POST', 'exchanges/shop/amq.default/publish', message('urgent', 'a'))
+  await Promise.all([page.waitForRequest(/lengths_age=70&lengths_incr=5&/), press('Last minute')])
+  await page.getByRole('img', { name: /Queued messages, now: Ready 1/ }).getByText(/^\d{4}-\S+Z$/).waitFor()
+  await look('queue')
+})
+
+test('a deleted stream and a deleted delaying exchange come back', async () => {
+  await fill('shop', 'clicks', 'abc', { 'x-queue-type': 'stream' })
+  await api('DELETE', 'queues/shop/clicks')
+  await visit('losses/recoverable')
+  await restore(row(/clicks stream in shop deleted 3/), 'the stream and 3 messages')
+  await holds('shop/clicks', 'abc')
+
+  await brokerctl('undo default 1h --vhost shop') // no policy turns undo on for an exchange
+  await api('PUT', 'exchanges/shop/later', { type: 'x-delayed-message', durable: true, arguments: { 'x-delayed-type': 'fanout' } })
+  await api('POST', 'exchanges/shop/later/publish', message('', 'a', { 'x-delay': 86_400_000 }))
+  await visit('exchanges')
+  await shows(row('later').locator('[data-label=Delayed]', { hasText: '1' }))
+  await page.getByRole('link', { name: 'later' }).click()
+  await press('Delete')
+  await press('Delete', dialog())
+  await press('Undo')
+  await page.locator('.offer').waitFor({ state: 'detached' })
+  await shows(page.getByText('1 delayed message in all'))
+  await visit('audit')
+  await shows(row(/deleted exchange later in shop.*1 message/))
+})
+
+test('the doctor names the change behind a finding', async () => {
+  await fill('bare', 'quotes', 'abc')
+  await api('PUT', 'policies/bare/tight', { pattern: '^quotes$', definition: { 'max-length': 1 } })
+  await visit('doctor')
+  await shows(page.locator('.findings li', { hasText: /'quotes' has lost.*Recent change: .*tight/ }))
+})
+
+test("the standby's remedy is shown", async () => {
+  const remedy = 'unless the other cluster serves, run brokerctl standby promote --force here'
+  const json = { ...await api('GET', 'brokerd/standby'), role: 'standby', partner: 'east', remedy }
+  await page.route('**/brokerd/standby', route => route.fulfill({ json }))
+  await visit('overview')
+  await page.locator('#standby').getByText('What to do: ' + remedy).waitFor()
+})
