@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/admin/offer"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/undo"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -114,41 +115,48 @@ func (svc *undoService) ruledOut(ctx context.Context, e *losses.Entry) string {
 
 const notForTemporaries = "undo keeps nothing of exclusive, auto-delete, server-named and MQTT queues"
 
+// backlogOfBins is what the bins had yet to store at one time. It is taken before they are searched,
+// so that no message is missed in both places.
+type backlogOfBins struct {
+	*adminv1.ListKeptResponse
+	state *meta.State // for the shelves
+}
+
 // awaitStored gives the bins a moment to store the latest of the losses. It returns what still waits
 // of that time, and the gaps.
-func (svc *undoService) awaitStored(ctx context.Context, list []*losses.Entry) *adminv1.ListKeptResponse {
+func (svc *undoService) awaitStored(ctx context.Context, list []*losses.Entry) backlogOfBins {
 	in, began := keptScope{vhost: list[0].VHost.Name}, time.Now()
 	if slices.ContainsFunc(list, func(e *losses.Entry) bool { return e.VHost.Name != in.vhost }) {
 		in.vhost = ""
 	}
 	for backoff := (tasks.Backoff{Last: 250 * time.Millisecond}); ; {
 		asking, cancel := context.WithTimeout(ctx, PeerTimeout/2)
-		pending := svc.waiting(asking, in, time.Since(began), false)
+		pending := backlogOfBins{svc.waiting(asking, in, time.Since(began), false), svc.broker.State()}
 		cancel()
-		awaited := func(e *losses.Entry) bool { return time.Since(e.Last) < storeTime && svc.unstored(e, pending) }
+		awaited := func(e *losses.Entry) bool { return time.Since(e.Last) < storeTime && pending.has(e) }
 		if time.Since(began) >= storeTime || !slices.ContainsFunc(list, awaited) || !backoff.Wait(ctx) {
 			return pending
 		}
 	}
 }
 
-// unstored reports whether messages of the same kind as a loss are on their way to the bins.
-func (svc *undoService) unstored(e *losses.Entry, pending *adminv1.ListKeptResponse) bool {
+// has reports whether messages of the same kind as a loss are on their way to the bins.
+func (b backlogOfBins) has(e *losses.Entry) bool {
 	n, reasons := undo.NameOfLoss(e.Source), losses.KeptAs(e.Reason)
 	if slices.Contains(reasons, undo.Deleted) {
-		return len(n.Shelves(svc.broker.State())) > 0
+		return len(n.Shelves(b.state)) > 0
 	}
-	return slices.ContainsFunc(rowsOf(n, pending.Kept), func(k *adminv1.Kept) bool { return slices.Contains(reasons, k.Reason) })
+	return slices.ContainsFunc(rowsOf(n, b.Kept), func(k *adminv1.Kept) bool { return slices.Contains(reasons, k.Reason) })
 }
 
 // repairOf compares a loss with what the bins have of it.
-func (svc *undoService) repairOf(e *losses.Entry, found undo.Found, pending *adminv1.ListKeptResponse) *repair {
+func (svc *undoService) repairOf(e *losses.Entry, found undo.Found, pending backlogOfBins) *repair {
 	missing := e.Messages - e.Credited
 	r := &adminv1.RestoreKeptRequest{Vhost: text(e.VHost.Name), Kind: undo.NameOfLoss(e.Source).Kind(), Name: text(e.Name),
 		Reasons: found.Reasons, Since: timestamppb.New(found.Since), Until: timestamppb.New(found.Until)}
 	var note string
 	switch {
-	case found.Messages < missing && found.Latest && svc.unstored(e, pending):
+	case found.Messages < missing && found.Latest && pending.has(e):
 		r.Reasons, r.Until, found.Messages = losses.KeptAs(e.Reason), nil, missing
 		note = "undo is still storing them, so the number is not certain, and this restore includes later losses of the same reason"
 	case found.Messages == 0:
@@ -164,14 +172,14 @@ func (svc *undoService) repairOf(e *losses.Entry, found undo.Found, pending *adm
 }
 
 // whyNotKept explains why the bins lack messages of a loss. Nothing records the settings of that time.
-func (svc *undoService) whyNotKept(e *losses.Entry, pending *adminv1.ListKeptResponse) string {
+func (svc *undoService) whyNotKept(e *losses.Entry, pending backlogOfBins) string {
 	s, n := svc.broker.State(), undo.NameOfLoss(e.Source)
 	for _, g := range rowsOf(n, pending.Gaps) {
 		if !g.GetLast().AsTime().Before(e.First) {
 			return "undo has given them up, because " + g.GetCause()
 		}
 	}
-	if svc.unstored(e, pending) {
+	if pending.has(e) {
 		return "undo has yet to store some messages of this queue: see brokerctl undo list --all-vhosts"
 	}
 	q := s.Queue(e.VHost.Name, n.Queue)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -43,8 +44,11 @@ func TestBringBack(t *testing.T) {
 	}
 	for _, listing := range []string{"losses", "undo list --all-vhosts"} {
 		run("queues purge orders --yes", 0, "")
-		_, offer, _ := strings.Cut(run(listing, 0, "to bring back"), "\n  brokerctl ")
-		offer, _, _ = strings.Cut(offer, "\n")
+		var offer string
+		testwait.Until(t, "the offer of "+listing, func() bool {
+			offer = regexp.MustCompile(`undo restore .* purged.*`).FindString(run(listing, 0, ""))
+			return offer != ""
+		})
 		run(offer, 0, "restored 1 messages")
 	}
 	run("undo restore orders --reason acked,consumed,dropped,overflow,maxlen,dead-letter-unroutable", 0, "restored 0 messages")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/undo"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -176,4 +177,18 @@ func TestDelayedMessagesComeBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWiderUndoWaitsForTheEndOfAnUpgrade(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1, testcluster.UpgradedFrom(t, meta.Release05))
+		keepByDefault(t, c.Nodes[0], `{"undo": "1D"}`)
+		v := newVictim(t, c, c.Nodes[0], "both", "stream", 1)
+		testmust.Succeed(t, v.ch.ExchangeDeclare(v.name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "direct"}))
+		must(v.ch.QueueDelete(v.name, false, false, false))
+		testmust.Succeed(t, v.ch.ExchangeDelete(v.name, false, false))
+		if names := undo.Names(v.n.Broker().State()); len(names) > 0 {
+			t.Errorf("undo keeps %v, which the earlier release cannot read", names)
+		}
+	})
 }

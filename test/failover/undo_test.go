@@ -344,6 +344,10 @@ func TestKeptMessagesNeedRights(t *testing.T) {
 		for _, step := range []struct{ configure, write, read, method, path, body, want string }{
 			{".*", ".*", "other", "GET", "brokerd/undo/%2F", "", `"kept":[]`},
 			{"", "", "orders", "GET", "brokerd/undo/%2F", "", `"messages":2`},
+			{".*", ".*", "other", "GET", "brokerd/undo", "", `"kept":[]`},
+			{"", "", "orders", "GET", "brokerd/undo", "", `"command":"brokerctl undo restore orders --vhost / --reason purged"`},
+			{"", "", "orders", "GET", "brokerd/losses", "", `"reasons":["purged"],"since":`},
+			{"", "", "orders", "GET", "brokerd/losses?restore=false", "", `"restore":null`},
 			{".*", ".*", "other", "POST", kept, `{"to": "other"}`, "refused"},
 			{".*", "other", ".*", "POST", kept, `{}`, "refused"},
 			{".*", "other", ".*", "POST", kept, `{"to": "other"}`, "refused"},

@@ -186,6 +186,9 @@ func throughRejoin(t *testing.T, fill func(*site)) *site {
 func throughUndo(t *testing.T, fill func(*site)) *site {
 	s := startSite(t, 1, lastingConfig)
 	fill(s)
+	// The specimens include the behaviour of an earlier release, whose undo keeps no streams.
+	defer s.propose(meta.SetBehaviour{Release: s.state().Behaviour()})
+	s.propose(meta.SetBehaviour{Release: meta.Release06})
 	queues := s.state().Queues()
 	for q := range queues {
 		s.ok(s.admin.DeleteQueue(s.ctx, &adminv1.DeleteQueueRequest{Vhost: q.VHost, Name: q.Name}))

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -48,8 +49,9 @@ var LossesCommand = Verb{
 }
 
 func lossAdvice(l *adminv1.LostMessages) (text, command string) {
-	text = fmt.Sprintf("%s %q in %q, %d %s: ", l.GetKind(), l.GetName(), l.GetVhost(), l.GetMessages(), l.GetReason())
 	r, note := l.GetRestore(), l.GetRestoreNote()
+	kind := cmp.Or(r.GetRequest().GetKind(), l.GetKind()) // only the offer tells a stream from a queue
+	text = fmt.Sprintf("%s %q in %q, %d %s: ", kind, l.GetName(), l.GetVhost(), l.GetMessages(), l.GetReason())
 	switch {
 	case r == nil && (note == "" || l.GetStatus() == "restored"): // a node before 0.6.0 has no note
 		return "", ""
