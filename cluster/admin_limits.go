@@ -76,7 +76,11 @@ func (ad *Admin) putVHostLimits(ctx context.Context, p *meta.Parameter) (created
 		return false, err
 	}
 	created = ad.broker.State().Parameter(p.VHost, p.Component, p.Name) == nil
-	return created, ad.setLimits(ctx, *p, storedLimits(p).json())
+	value := storedLimits(p).json()
+	if value == nil && ad.ToolsLikeRabbitMQ() {
+		value = []byte("{}")
+	}
+	return created, ad.setLimits(ctx, *p, value)
 }
 
 // DeleteParameter deletes a runtime parameter.

@@ -322,11 +322,10 @@
         - '^event .*\.Headers\.(cluster_state\S*|metadata|consumer_count): .* => -$'
     - subject: limits
       rabbitmq: '`name` is `limits`; those of a vhost also cause `parameter.*`'
-      brokerd: '`name` is the vhost or user; removing the last limit gives `*.limits.cleared`'
+      brokerd: '`name` is the vhost or user; removing the last limit gives `*.limits.cleared`, except for a vhost over HTTP in RabbitMQ mode'
       matches:
         - '^event \w+\.limits\..*\.name: "limits" =>'
         - '^event parameter\.\w+ limits status: sent => -$'
-        - '^event vhost\.limits\.set status: sent => -$'
     - subject: the default exchange of a vhost
       rabbitmq: has events
       brokerd: has none
@@ -460,9 +459,9 @@
     - subject: an invalid escape in a path, such as `%zz`
       rabbitmq: '400 without a body'
       brokerd: '400 with the text `400 Bad Request`'
-    - subject: changing global parameters
+    - subject: changing global parameters, or operator policies as parameters
       rabbitmq: allowed for policymakers
-      brokerd: administrators only, as in the gRPC API, because they affect the whole cluster
+      brokerd: administrators only, as in the gRPC API, because they affect the whole cluster or bind the policymaker
     - subject: invalid definitions, such as a binding to a missing exchange
       rabbitmq: imported up to the error; some errors are ignored
       brokerd: '400 with the position of the error; nothing is imported'
@@ -474,9 +473,6 @@
       brokerd: at most 255 bytes
       matches:
         - '^row long name of a vhost: 201 => 400$'
-    - subject: a vhost whose last limit was removed
-      rabbitmq: stays in `/api/vhost-limits`
-      brokerd: is not listed
     - subject: '`user_who_performed_action` of an exchange'
       rabbitmq: the declaring user
       brokerd: the same; `rmq-internal` if an older release has declared it
@@ -488,11 +484,6 @@
       brokerd: states the given value and the allowed values
       matches:
         - '^row invalid policy: "Validation failed.* => "Validation failed\\n\\npolicy: max-length: got \\"many\\", want an integer of 0 or more\\n"$'
-    - subject: a request without permission
-      rabbitmq: '`Access refused.`'
-      brokerd: the same, followed by the cause
-      matches:
-        - '^http .*\.reason: "Access refused\." => "Access refused\. Cause: '
     - subject: '`arguments` of a queue that was declared without a type'
       rabbitmq: 'gain `"x-queue-type": "classic"`'
       brokerd: stay as declared, because Terraform replaces a queue whose arguments change, with its messages; `type` has the type
@@ -574,11 +565,10 @@
       matches:
         - '^http GET (overview|nodes|vhosts|queues|exchanges|connections|channels|consumers|federation-links)\S* (fields|as \w+ response)(\[0\])?\.\S+: - =>'
     - subject: empty values
-      rabbitmq: '`[]` for no policy or no properties, `""` for TLS fields without TLS, `{}` for an empty table of headers'
-      brokerd: '`{}`, `null`, omitted'
+      rabbitmq: '`[]` for a message without properties, and in some answers for no policy; `{}` for an empty table of headers'
+      brokerd: '`{}`, the type that these fields have otherwise; an empty table of headers is omitted'
       matches:
         - '^http .*\.(effective_policy_definition|properties): \[\] => \{\}$'
-        - '^http GET \S+ fields(\[0\])?\.(ssl|peer_cert)_\w+: string => <nil>$'
         - '^http .*\.properties\.headers: \{\} => -$'
     - subject: '`disk_reads`, `disk_writes` of the overview'
       rabbitmq: messages
@@ -594,11 +584,6 @@
       brokerd: '32 bits if they fit; they are compared by value'
       matches:
         - '^amqp10 .*\.arguments\.\S+: long\(-?\d+\) => int\(-?\d+\)$'
-    - subject: '`delivery_limit` of a queue with a negative limit'
-      rabbitmq: that number
-      brokerd: '`unlimited`'
-      matches:
-        - '^http .*\.delivery_limit: -\d+ => "unlimited"$'
 
 - name: tools
   page: compatibility.md
@@ -622,7 +607,7 @@
       brokerd: empty
     - subject: strings in `arguments` that are empty or not Latin-1
       rabbitmq: lists of character codes
-      brokerd: strings
+      brokerd: strings, which are the same terms in Erlang
       matches:
         - '^rabbitmqctl list_(queues|exchanges|bindings) text\[\d\]: ".*\[[\d,]*\].*" => ".*(\\"\\"|[^\x00-\xff])'
     - subject: an array in `arguments`, in JSON
@@ -630,9 +615,6 @@
       brokerd: the whole array
       matches:
         - '^rabbitmqctl list_\w+ json\[\d\]\.arguments\[\d\]\[2\](\.long(str)?: .* => -|\[\d\]: - => .*)$'
-    - subject: operator policies
-      rabbitmq: are also parameters of the component `operator_policy`
-      brokerd: are parameters only in definitions
 
 - name: definitions
   page: compatibility.md

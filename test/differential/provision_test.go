@@ -147,7 +147,8 @@ func (g provisioner) policy(name string) resource {
 
 func (g provisioner) operatorPolicy(name string) resource {
 	key := pick(g.generator, "max-length", "message-ttl", "delivery-limit", "max-length-bytes")
-	return policyResource("operator_policy", g.vhost, name, g.pattern(), pick(g.generator, "queues", "classic_queues"), g.IntN(5), object{key: g.IntN(1000)})
+	r := policyResource("operator_policy", g.vhost, name, g.pattern(), pick(g.generator, "queues", "classic_queues"), g.IntN(5), object{key: g.IntN(1000)})
+	return either(len(name)%2 == 0, r, g.parameterResource(r.kind, name, r.body))
 }
 
 // parameter returns an upstream, or a set of them. No policy uses it, so nothing connects.
@@ -156,6 +157,10 @@ func (g provisioner) parameter(name string) resource {
 	if len(name)%2 == 0 {
 		component, value = "federation-upstream-set", []any{object{"upstream": g.oddText()}}
 	}
+	return g.parameterResource(component, name, value)
+}
+
+func (g provisioner) parameterResource(component, name string, value any) resource {
 	return resource{kind: "parameter", path: route("parameters", component, g.vhost, name), body: object{"value": value},
 		set: g.inVHost("set_parameter", component, name, inJSON(value)), list: g.inVHost("list_parameters"), mark: component,
 		clear:   g.inVHost("clear_parameter", component, name),

@@ -62,6 +62,49 @@ func TestAnswersOfRabbitMQWaitForTheUpgrade(t *testing.T) {
 		step{"GET", "/api/users/u", "", 200, `"password_hash":""`})
 }
 
+func TestOperatorPoliciesAsParameters(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t, withRabbitTools)
+	const (
+		path  = "/api/parameters/operator_policy/%2F/cap"
+		value = `{"value":{"pattern":"^q","definition":{"max-length":5},"priority":2,"apply-to":"queues"}`
+		shown = value + `,"vhost":"/","component":"operator_policy","name":"cap"}`
+	)
+	r.expect(step{"PUT", "/api/policies/%2F/cap", `{"pattern":"","definition":{"max-length":9}}`, 201, ""},
+		step{"PUT", path, `{"value":{"definition":{"max-length":5}}}`, 400, "needs a pattern"},
+		step{"PUT", path, value + "}", 201, ""})
+	r.user("pat", "policymaker", "%2F")
+	for _, method := range []string{"PUT", "DELETE"} {
+		a := r.ask("pat", method, path, value+"}")
+		if !strings.Contains(a.body, `"Access refused."`) || !strings.Contains(a.header.Get("Warning"), "administrator") {
+			t.Errorf("%s by a policymaker: got %v, want a refusal with its cause in a header", method, a)
+		}
+	}
+	r.user("stranger", "policymaker", "")
+	if a := r.ask("stranger", "GET", "/api/parameters", ""); strings.TrimSpace(a.body) != "[]" {
+		t.Errorf("a user without the vhost sees %s", a.body)
+	}
+	r.expect(step{"GET", path, "", 200, shown},
+		step{"GET", "/api/parameters", "", 200, "[" + shown + "]"},
+		step{"GET", "/api/operator-policies/%2F/cap", "", 200, `{"max-length":5}`},
+		step{"DELETE", path, "", 204, ""},
+		step{"GET", path, "", 404, ""},
+		step{"GET", "/api/policies/%2F/cap", "", 200, `{"max-length":9}`})
+}
+
+func TestLiftedLimitsReadBack(t *testing.T) {
+	t.Parallel()
+	startHTTP(t, withRabbitTools).expect(step{"PUT", "/api/vhost-limits/%2F/max-queues", `{"value":0}`, 204, ""},
+		step{"DELETE", "/api/vhost-limits/%2F/max-queues", "", 204, ""},
+		step{"GET", "/api/vhost-limits", "", 200, `"vhost":"/","value":{}`},
+		step{"GET", "/api/vhost-limits/%2F", "", 200, `[]`},
+		step{"PUT", "/api/queues/%2F/q", `{"durable":true,"arguments":{"x-queue-type":"quorum","x-delivery-limit":-7}}`, 201, ""},
+		step{"GET", "/api/queues/%2F/q?disable_stats=true", "", 200, `"delivery_limit":-7`},
+		step{"GET", "/api/queues/%2F/q", "", 200, `"delivery_limit":"unlimited"`},
+		step{"DELETE", "/api/parameters/vhost-limits/%2F/limits", "", 204, ""},
+		step{"GET", "/api/vhost-limits", "", 200, `[]`})
+}
+
 func TestSettingsForToolsShowOverHTTP(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "program")

@@ -335,7 +335,7 @@ func (c *call) permit() error {
 }
 
 func (c *call) fail(err error) {
-	p := problemOf(err)
+	p := c.problemOf(err)
 	h := c.w.Header()
 	// the page must not trigger the browser's password dialog
 	if (p == errNoLogin || p == errLoginFailed) && !c.ofPage() {

@@ -96,8 +96,9 @@ func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 	o.add("send_oct_details", obj("rate", n.GetSendRate()))
 	o.add("send_pend", 0)
 	o.add("ssl", n.GetTls())
+	blank := c.params["name"] != "" && c.likeRabbitMQ() // RabbitMQ has null only in lists
 	for _, name := range transport.TLSDetails {
-		if value, ok := n.GetTlsDetails()[name]; ok {
+		if value, ok := n.GetTlsDetails()[name]; ok || blank {
 			o.add(name, value)
 		} else {
 			o.add(name, nil)

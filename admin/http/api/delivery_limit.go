@@ -1,6 +1,8 @@
 package api
 
 import (
+	"slices"
+
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
@@ -18,12 +20,32 @@ func (c *call) showDeliveryLimit(o *object, q *adminv1.Queue) {
 		return
 	}
 	args, _ := wire.ParseTable(def.Arguments) // checked at the declaration
-	switch set, _ := policy.QueueSettings(args, c.policies(def.VHost).ForQueue(def.Name, def.Type)); {
+	policies := c.policies(def.VHost).ForQueue(def.Name, def.Type)
+	switch set, _ := policy.QueueSettings(args, policies); {
 	case set.DeliveryLimit >= 0:
 		o.add("delivery_limit", set.DeliveryLimit)
+	case def.Type == meta.TypeQuorum && c.likeRabbitMQ() && c.query.Get("disable_stats") == "true":
+		o.add("delivery_limit", negativeLimit(args, policies))
 	case def.Type == meta.TypeQuorum:
 		o.add("delivery_limit", "unlimited")
 	}
+}
+
+// negativeLimit returns the number that has turned a queue's limit off. Of two, RabbitMQ shows the greater.
+func negativeLimit(args wire.Table, policies policy.Effective) int64 {
+	var given []int64
+	if v, ok := args.Get("x-delivery-limit"); ok {
+		if n, _ := v.Whole(); n < 0 {
+			given = append(given, n)
+		}
+	}
+	if v, ok := policies.Get("delivery-limit"); ok && v.Number < 0 {
+		given = append(given, v.Number)
+	}
+	if len(given) == 0 { // the queue of a session
+		return policy.None
+	}
+	return slices.Max(given)
 }
 
 // deliveredProperties returns the properties of m as a consumer gets them. It changes m.

@@ -47,7 +47,9 @@ func answerLimits(c *call, kind string, all []limited) (any, error) {
 func listVHostLimits(c *call) (any, error) {
 	var all []limited
 	for vhost := range c.vhosts() {
-		if l := c.api.Broker.VHostLimits(vhost); len(l) > 0 {
+		l := c.api.Broker.VHostLimits(vhost)
+		// RabbitMQ shows limits that have become empty only in the list of all vhosts.
+		if len(l) > 0 || (l != nil && c.likeRabbitMQ() && !c.oneVHost()) {
 			all = append(all, limited{vhost, l})
 		}
 	}
@@ -79,6 +81,11 @@ func deleteVHostLimit(c *call) (any, error) {
 	l := c.api.Broker.VHostLimits(vhost)
 	if _, set := l[cluster.Limit(name)]; !set {
 		return nil, nil
+	}
+	if len(l) == 1 && c.likeRabbitMQ() { // the parameter stays
+		_, err := adminv1.NewParameterServiceClient(c.admin).PutParameter(c.ctx(), &adminv1.PutParameterRequest{
+			Parameter: &adminv1.Parameter{Vhost: vhost, Component: cluster.VHostLimitsComponent, Name: cluster.VHostLimitsName, Value: "{}"}})
+		return nil, err
 	}
 	// No method clears a single limit, but a negative value removes it.
 	_, err := adminv1.NewLimitServiceClient(c.admin).SetVHostLimits(c.ctx(), &adminv1.SetVHostLimitsRequest{

@@ -16,7 +16,7 @@ import (
 func listParameters(c *call) (any, error) {
 	component, one := c.params["component"]
 	match := func(p *meta.Parameter) bool { return (!one || p.Component == component) && c.seesParameter(p) }
-	return answerItems(c, where(inVHosts(c, c.state().ParametersIn), match), c.showParameter)
+	return answerItems(c, where(inVHosts(c, c.parametersIn), match), c.showParameter)
 }
 
 func (c *call) seesParameter(p *meta.Parameter) bool {
@@ -34,6 +34,9 @@ func (c *call) showParameter(p *meta.Parameter, only *columns) *object {
 
 func getParameter(c *call) (any, error) {
 	p := c.state().Parameter(c.params["vhost"], c.params["component"], c.params["name"])
+	if c.namesPolicy() {
+		p = policyParameter(c.state().Policy(c.params["vhost"], c.params["name"], true))
+	}
 	if p == nil || !c.seesParameter(p) {
 		return nil, errNotFound
 	}
@@ -44,6 +47,9 @@ func getParameter(c *call) (any, error) {
 var components = []string{"vhost-limits", "shovel", "federation", "federation-upstream", "federation-upstream-set", losses.IntentComponent}
 
 func putParameter(c *call) (any, error) {
+	if c.namesPolicy() {
+		return putPolicyParameter(c)
+	}
 	if name := c.params["component"]; !slices.Contains(components, name) {
 		return nil, bad("Validation failed\n\ncomponent %s not found\n", name)
 	}
@@ -64,6 +70,9 @@ func changeParameter(c *call, p *adminv1.Parameter) (any, error) {
 }
 
 func deleteParameter(c *call) (any, error) {
+	if c.namesPolicy() {
+		return deletePolicy(c)
+	}
 	_, err := adminv1.NewParameterServiceClient(c.admin).DeleteParameter(c.ctx(), &adminv1.DeleteParameterRequest{
 		Vhost: c.params["vhost"], Component: c.params["component"], Name: c.params["name"]})
 	return nil, err

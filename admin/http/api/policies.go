@@ -13,7 +13,9 @@ import (
 )
 
 // operator reports whether the route is for operator policies, which share these handlers.
-func (c *call) operator() bool { return strings.Contains(c.route.path, "operator-policies") }
+func (c *call) operator() bool {
+	return strings.Contains(c.route.path, "operator-policies") || c.namesPolicy()
+}
 
 func listPolicies(c *call) (any, error) {
 	match := func(p *meta.Policy) bool { return p.Operator == c.operator() }
@@ -48,6 +50,10 @@ func putPolicy(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return storePolicy(c, p)
+}
+
+func storePolicy(c *call, p *adminv1.Policy) (any, error) {
 	r, err := adminv1.NewPolicyServiceClient(c.admin).PutPolicy(c.ctx(), &adminv1.PutPolicyRequest{Policy: p})
 	if s := status.Convert(err); s.Code() == codes.InvalidArgument && c.likeRabbitMQ() {
 		return nil, bad("Validation failed\n\n%s\n", s.Message())

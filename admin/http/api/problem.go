@@ -26,10 +26,18 @@ var (
 	errNotJSON         = bad("not_json")
 )
 
-// refused is a request that the user may not make. The reason begins with RabbitMQ's words and goes
-// on with the cause, which RabbitMQ only logs.
-func refused(cause string) *problem {
-	return &problem{nethttp.StatusUnauthorized, "not_authorised", "Access refused. Cause: " + cause}
+// refused is a request that the user may not make.
+func refused(cause string) error { return status.Error(codes.PermissionDenied, cause) }
+
+// refusal answers such a request. RabbitMQ's reason has no cause, so its tools get that in a header.
+func (c *call) refusal(cause string) *problem {
+	reason := "Access refused."
+	if c.likeRabbitMQ() {
+		c.warn([]string{cause})
+	} else {
+		reason += " Cause: " + cause
+	}
+	return &problem{nethttp.StatusUnauthorized, "not_authorised", reason}
 }
 
 // bad returns a 400 error.
@@ -43,7 +51,7 @@ var amqpCode = regexp.MustCompile(`^([A-Z_]+) - `)
 func withoutCode(text string) string { return amqpCode.ReplaceAllString(text, "") }
 
 // problemOf translates an error of the admin API.
-func problemOf(err error) *problem {
+func (c *call) problemOf(err error) *problem {
 	var p *problem
 	if errors.As(err, &p) {
 		return p
@@ -51,7 +59,7 @@ func problemOf(err error) *problem {
 	text := status.Convert(err).Message()
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated:
-		return refused(withoutCode(text))
+		return c.refusal(withoutCode(text))
 	case codes.NotFound:
 		return errNotFound
 	case codes.InvalidArgument, codes.FailedPrecondition, codes.AlreadyExists, codes.ResourceExhausted:

@@ -50,10 +50,7 @@ func change(a *ctl.App, name, short, example, heading string, names []string, ru
 
 // unlessGone drops the error of a deletion that RabbitMQ's tool repeats without complaint.
 func unlessGone(c *ctl.Call, err error) error {
-	if c.Tool == "" || status.Code(err) != codes.NotFound {
-		return err
-	}
-	if s, _ := c.NodeStatus(c.Node); !s.GetLikeRabbitmq() { // in doubt the error stands
+	if status.Code(err) != codes.NotFound || !answersLikeRabbitMQ(c) {
 		return err
 	}
 	c.Warn("%s", status.Convert(err).Message())
@@ -263,14 +260,9 @@ func rabbitPoliciesCommands(a *ctl.App) []*cobra.Command {
 		change(a, "clear_operator_policy", "policies delete --operator", "brokerctl clear_operator_policy cap", "Clearing operator policy \"%s\" ...", []string{"NAME"},
 			func(c *ctl.Call) error { return c.DeletePolicy(c.Args[0], true) }),
 		change(a, "set_parameter", "parameters set", "brokerctl set_parameter vhost-limits limits '{\"max-queues\": 5000}'", "Setting runtime parameter of component \"%s\": \"%s\" ...", []string{"COMPONENT", "NAME", "VALUE"},
-			func(c *ctl.Call) error {
-				_, err := c.PutParameter(&adminv1.Parameter{Vhost: c.VHost, Component: c.Args[0], Name: c.Args[1], Value: c.Args[2]})
-				return err
-			}),
+			setParameter),
 		change(a, "clear_parameter", "parameters delete", "brokerctl clear_parameter vhost-limits limits", "Clearing runtime parameter of component \"%s\": \"%s\" ...", []string{"COMPONENT", "NAME"},
-			func(c *ctl.Call) error {
-				return c.DeleteParameter(&adminv1.Parameter{Vhost: c.VHost, Component: c.Args[0], Name: c.Args[1]})
-			}),
+			clearParameter),
 		change(a, "set_global_parameter", "parameters set --global", "brokerctl set_global_parameter cluster_tags '{\"region\": \"eu\"}'",
 			"Setting global runtime parameter \"%s\" to \"%s\" ...", []string{"NAME", "VALUE"}, func(c *ctl.Call) error {
 				_, err := c.PutParameter(&adminv1.Parameter{Name: c.Args[0], Value: c.Args[1]})

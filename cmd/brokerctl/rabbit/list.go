@@ -256,10 +256,7 @@ func rabbitLists(a *ctl.App) []*cobra.Command {
 				return rabbitPolicies(c, true, "Listing operator policy overrides for vhost \"%s\" ...")
 			}}),
 		command(a, ctl.Verb{Use: "list_parameters", Short: "parameters list", Example: "brokerctl list_parameters",
-			Run: func(c *ctl.Call) error {
-				return rabbitList(c, ctl.ParameterColumns, []string{"component", "name", "value"},
-					c.ParameterPages(&adminv1.ListParametersRequest{Vhost: c.VHost}), "Listing runtime parameters for vhost \"%s\" ...", c.VHost)
-			}}),
+			Run: listParameters}),
 		command(a, ctl.Verb{Use: "list_global_parameters", Short: "parameters list --global", Example: "brokerctl list_global_parameters",
 			Run: func(c *ctl.Call) error {
 				return rabbitList(c, ctl.ParameterColumns, []string{"name", "value"},

@@ -81,3 +81,13 @@ func Impersonate(a *ctl.App, root *cobra.Command, tool string) {
 func likeRabbit(c *ctl.Call) bool {
 	return c.Tool != "" || slices.ContainsFunc([]string{"node", "longnames", "quiet", "silent", "formatter"}, c.Changed)
 }
+
+// answersLikeRabbitMQ reports whether the program runs as one of RabbitMQ's tools, and the node has
+// admin.like_rabbitmq in force. In doubt it returns false.
+func answersLikeRabbitMQ(c *ctl.Call) bool {
+	if c.Tool == "" {
+		return false
+	}
+	s, _ := c.NodeStatus(c.Node)
+	return s.GetLikeRabbitmq()
+}
