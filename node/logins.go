@@ -19,8 +19,8 @@ import (
 )
 
 // backends makes the external backends of auth.backends. None of them dials before it is asked.
-var backends = map[string]func(*config.Config, *slog.Logger) (auth.Backend, error){
-	oauth.Name: func(c *config.Config, log *slog.Logger) (auth.Backend, error) {
+var backends = map[string]func(_ *config.Config, likeRabbitMQ func() bool, _ *slog.Logger) (auth.Backend, error){
+	oauth.Name: func(c *config.Config, _ func() bool, log *slog.Logger) (auth.Backend, error) {
 		return oauth.New(c.OAuth2.Options, c.Auth.Timeout, log)
 	},
 	"ldap": openDirectory,
@@ -30,13 +30,13 @@ var backends = map[string]func(*config.Config, *slog.Logger) (auth.Backend, erro
 // openLogins builds the chain of backends.
 func (n *Node) openLogins() error {
 	chain := n.broker.Backends()
-	return configureChain(chain, chain.Backend(auth.Internal), n.cfg, n.log)
+	return configureChain(chain, chain.Backend(auth.Internal), n.cfg, n.broker.LikeRabbitMQ, n.log)
 }
 
 // checkLogins asks the servers of the external backends.
 func checkLogins(cfg *config.Config, log *slog.Logger) error {
 	var chain auth.Chain
-	if err := configureChain(&chain, new(auth.Users), cfg, log); err != nil {
+	if err := configureChain(&chain, new(auth.Users), cfg, nil, log); err != nil {
 		return err
 	}
 	defer chain.Close()
@@ -45,12 +45,12 @@ func checkLogins(cfg *config.Config, log *slog.Logger) error {
 	return errors.Join(chain.Check(ctx)...)
 }
 
-func configureChain(chain *auth.Chain, internal auth.Backend, cfg *config.Config, log *slog.Logger) (err error) {
+func configureChain(chain *auth.Chain, internal auth.Backend, cfg *config.Config, likeRabbitMQ func() bool, log *slog.Logger) (err error) {
 	a := &cfg.Auth
 	opened := map[string]auth.Backend{auth.Internal: internal}
 	for _, name := range slices.Sorted(maps.Keys(backends)) {
 		if a.Uses(name) {
-			if opened[name], err = backends[name](cfg, log); err != nil {
+			if opened[name], err = backends[name](cfg, likeRabbitMQ, log); err != nil {
 				return config.Errors{{Source: cfg.Source("auth.backends"), Key: "auth." + name, Text: err.Error()}}
 			}
 		}
@@ -83,7 +83,7 @@ func remoteBackend(p auth.Provider, a *config.Auth, log *slog.Logger) auth.Backe
 	return auth.NewRemote(p, auth.RemoteOptions{Timeout: a.Timeout, Cache: a.Cache, Logger: log})
 }
 
-func openDirectory(cfg *config.Config, log *slog.Logger) (auth.Backend, error) {
+func openDirectory(cfg *config.Config, likeRabbitMQ func() bool, log *slog.Logger) (auth.Backend, error) {
 	l := &cfg.Auth.LDAP
 	secure, err := l.TLS.Load("tls")
 	if err != nil {
@@ -91,7 +91,7 @@ func openDirectory(cfg *config.Config, log *slog.Logger) (auth.Backend, error) {
 	}
 	d, err := ldap.New(ldap.Options{
 		Servers: l.Servers, StartTLS: l.StartTLS, TLS: secure, PoolSize: l.PoolSize, IdleTimeout: l.IdleTimeout,
-		BindDN: l.BindDN, BindPassword: l.BindPassword, ReadAs: l.ReadAs,
+		BindDN: l.BindDN, BindPassword: l.BindPassword, ReadAs: l.ReadAs, WholeDNs: likeRabbitMQ,
 		UserDN: l.UserDN, UserBind: l.UserBind, UserBase: l.UserBase, UserFilter: l.UserFilter, NameAttribute: l.NameAttribute,
 		GroupBase: l.GroupBase, GroupFilter: l.GroupFilter, Nested: l.Nested, Rules: l.Rules, Queries: l.Queries,
 	})
@@ -101,7 +101,7 @@ func openDirectory(cfg *config.Config, log *slog.Logger) (auth.Backend, error) {
 	return remoteBackend(d, &cfg.Auth, log), nil
 }
 
-func openAuthService(cfg *config.Config, log *slog.Logger) (auth.Backend, error) {
+func openAuthService(cfg *config.Config, _ func() bool, log *slog.Logger) (auth.Backend, error) {
 	h := &cfg.Auth.HTTP
 	givesRights := slices.ContainsFunc(cfg.Auth.Backends, func(pair string) bool { return strings.HasSuffix(pair, "http") })
 	if h.UserURL == "" || givesRights && (h.VHostURL == "" || h.ResourceURL == "") {

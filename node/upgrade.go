@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 
+	"github.com/brokerd/brokerd/cluster/auth/ldap"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/node/config"
 )
@@ -30,6 +31,11 @@ func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
 	case upgrade.LikeRabbitMQ:
 		add(cfg.AMQP.LikeRabbitMQ && !cfg.IsExplicit("amqp.like_rabbitmq"), "amqp.like_rabbitmq",
 			"changes what clients see; set it to false to keep the present behaviour")
+		l := &cfg.Auth.LDAP
+		names := ldap.Options{UserDN: l.UserDN, UserBind: l.UserBind, UserFilter: l.UserFilter, NameAttribute: l.NameAttribute}
+		wholeDNs := cfg.Auth.Uses("ldap") && names.NamesCanBeDNs()
+		add(wholeDNs && cfg.AMQP.LikeRabbitMQ && !cfg.IsExplicit("amqp.like_rabbitmq"), "auth.ldap.user_dn",
+			"lets every entry of the directory log in with its DN and password")
 	case upgrade.RabbitTools:
 		add(cfg.Admin.LikeRabbitMQ && !cfg.IsExplicit("admin.like_rabbitmq"), "admin.like_rabbitmq",
 			"makes aliveness-test and the readiness checks ignore alarms; let monitors ask health/checks/alarms")

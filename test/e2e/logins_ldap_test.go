@@ -120,6 +120,7 @@ func TestLDAPDirectory(t *testing.T) {
 		return d.Login(ctx, c)
 	}
 	search := func(o options) { o.UserDN, o.UserBase, o.UserFilter = "", testldap.Suffix, "(uid={username})" }
+	whole := func(o options) { o.UserDN, o.WholeDNs = "${username}", func() bool { return true } }
 	for i, c := range []struct {
 		name, password, want string // no password for a proved name
 		edit                 func(options)
@@ -128,6 +129,13 @@ func TestLDAPDirectory(t *testing.T) {
 		{"lee, (a*)", "pw", "[inner outer]", search},
 		{"ann,ou=people", "pw", "refused", func(o options) { o.UserDN = "uid={username}," + testldap.Suffix }},
 		{testldap.Admin, testldap.AdminPassword, "refused", func(o options) { o.UserDN = "${username}" }},
+		{person("ann"), "pw", "[inner outer]", whole},
+		{person("ann"), "wrong", "refused", whole},
+		{person("ann"), "", "[inner outer]", func(o options) { whole(o); o.ReadAs = "anonymous" }},
+		{person("bob"), "", "refused", func(o options) { whole(o); o.ReadAs = "anonymous" }},
+		{person("ann"), "pw", "refused", func(o options) { search(o); whole(o) }},
+		{person("ann"), "pw", "refused", func(o options) { whole(o); o.NameAttribute = "uid" }},
+		{person("ann"), "pw", "refused", func(o options) { whole(o); o.UserDN = person("{username}") }},
 		{"person", "pw", "finds 2", func(o options) { search(o); o.UserFilter = "(sn={username})" }},
 		{`dom\ann`, "pw", "[inner outer]", func(o options) { search(o); o.UserBind, o.UserFilter = person("${ad_user}"), "(uid=${ad_user})" }},
 		{"ann", "pw", "[inner]", func(o options) { o.Nested = false }},

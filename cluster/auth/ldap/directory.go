@@ -29,6 +29,8 @@ type Options struct {
 	ReadAs               string // "user", "account" or "anonymous"; otherwise the account if there is one
 
 	UserDN, UserBind, UserBase, UserFilter, NameAttribute string
+	// WholeDNs, if set, reports whether a name may be a DN where UserDN is nothing but the name.
+	WholeDNs func() bool
 
 	GroupBase, GroupFilter string
 	Nested                 bool

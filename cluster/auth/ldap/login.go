@@ -51,6 +51,9 @@ func (d *Directory) Login(ctx context.Context, given auth.Credentials) (account 
 // identify checks the password and finds the user's entry. It leaves c bound for reading.
 func (u *user) identify(c *conn, given auth.Credentials) error {
 	o := &u.opts
+	if o.takesAsDN(given.Name) {
+		u.vars[userDN] = given.Name
+	}
 	if !given.Verified {
 		if err := u.checkPassword(c, given); err != nil {
 			return err
@@ -85,9 +88,26 @@ func (u *user) identify(c *conn, given auth.Credentials) error {
 	return nil
 }
 
+// NamesCanBeDNs reports whether WholeDNs has an effect. With a search, another pattern for the bind or
+// a name from an attribute, the password of one entry could gain the rights of another.
+func (o *Options) NamesCanBeDNs() bool {
+	return o.UserFilter == "" && o.NameAttribute == "" && onlyName(o.UserDN) && onlyName(cmp.Or(o.UserBind, o.UserDN))
+}
+
+// takesAsDN reports whether name is the user's DN.
+func (o *Options) takesAsDN(name string) bool {
+	if o.WholeDNs == nil || !o.NamesCanBeDNs() {
+		return false
+	}
+	dn, err := goldap.ParseDN(name)
+	return err == nil && len(dn.RDNs) > 0 && o.WholeDNs()
+}
+
 func (u *user) checkPassword(c *conn, given auth.Credentials) error {
 	var name string
 	switch pattern := cmp.Or(u.opts.UserBind, u.opts.UserDN); {
+	case u.vars[userDN] != "":
+		name = u.vars[userDN]
 	case pattern == "":
 		if err := c.bindAccount(u.opts.BindDN, u.opts.BindPassword); err != nil {
 			return err

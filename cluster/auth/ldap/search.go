@@ -38,8 +38,13 @@ func (v variables) fill(pattern string, escape func(string) string) string {
 
 func verbatim(s string) string { return s }
 
+func onlyName(pattern string) bool { return strings.TrimPrefix(pattern, "$") == "{username}" }
+
 // dn fills the pattern of a DN. The user's DN is escaped already.
 func (v variables) dn(pattern string) string {
+	if onlyName(pattern) && v["username"] == v[userDN] {
+		return v[userDN]
+	}
 	escaped := maps.Clone(v)
 	for name, value := range v {
 		if name != userDN {
