@@ -29,6 +29,7 @@ func (b *Broker) newEvents() *events.Publisher {
 		DefaultQueueType: b.QueueTypeIn,
 		Limits:           limitsIn,
 		OldHeaders:       func() bool { return !b.Adopted(upgrade.EventHeaders) },
+		LikeRabbitMQ:     b.LikeRabbitMQ,
 		LeaderID:         b.leaders.LeaderOf,
 		Logger:           b.log,
 	})

@@ -55,11 +55,15 @@ func (p *Publisher) describe(c meta.Change) []description {
 	case *meta.Binding:
 		return lifeEvent("binding", c, bindingHeaders(e))
 	case *meta.VHost:
-		return lifeEvent("vhost", c, wire.Table{
+		headers := wire.Table{
 			textField("name", e.Name), textField("description", e.Description), listField("tags", e.Tags),
 			textField("default_queue_type", cmp.Or(e.DefaultQueueType, p.opts.DefaultQueueType(e.Name), meta.TypeClassic)),
 			flagField("tracing", e.Tracing), flagField("protected_from_deletion", e.Protected),
-		})
+		}
+		if updatesVHost(c) && p.opts.LikeRabbitMQ() {
+			return []description{{"vhost.updated", headers}}
+		}
+		return lifeEvent("vhost", c, headers)
 	case *meta.User:
 		return userEvents(c, e)
 	case *meta.Permission:

@@ -51,7 +51,9 @@ type Options struct {
 	// OldHeaders reports that upgrade.EventHeaders is not adopted. The header node then is LeaderID.
 	OldHeaders func() bool
 	LeaderID   func(*meta.Queue) string
-	Logger     *slog.Logger
+	// LikeRabbitMQ reports whether the exchange gets events in RabbitMQ's form. Subscribers never do.
+	LikeRabbitMQ func() bool
+	Logger       *slog.Logger
 	// Clock is the time of the node. Nil means the system clock.
 	Clock *clock.Clock
 }
@@ -206,6 +208,16 @@ func (p *Publisher) send(at time.Time, key string, headers wire.Table) {
 	if x == nil {
 		return
 	}
+	messages := []description{{key, headers}}
+	if p.opts.LikeRabbitMQ() {
+		messages = messages[0].likeRabbitMQ()
+	}
+	for _, m := range messages {
+		p.route(v, x, at, m.key, m.headers)
+	}
+}
+
+func (p *Publisher) route(v *routing.VHost, x *routing.Exchange, at time.Time, key string, headers wire.Table) {
 	headers = append(headers, field("timestamp_in_ms", wire.Int64(at.UnixMilli())))
 	properties := wire.Properties{Headers: headers, DeliveryMode: 2, Timestamp: uint64(at.Unix())}
 	r := block.Record{

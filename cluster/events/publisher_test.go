@@ -46,6 +46,7 @@ func newRig(t *testing.T) *rig {
 	r.bound.t = t
 	r.Publisher = New(Options{
 		OldHeaders:       func() bool { return false },
+		LikeRabbitMQ:     func() bool { return false },
 		Locate:           func(q *meta.Queue) (string, []string) { return q.Leader, nil },
 		DefaultQueueType: func(string) string { return "" },
 		Routes:           func() *routing.Snapshot { return r.routes.Commit() },

@@ -51,7 +51,11 @@ func (f *finder) delayedNacks() {
 
 func (f *finder) likeRabbitMQ() {
 	f.settings()
-	if !f.NewPolicies.DeadLettersNacks || f.NewPolicies.Rabbit43 {
+	if !f.NewPolicies.DeadLettersNacks { // the setting is off
+		return
+	}
+	f.eventBindings()
+	if f.NewPolicies.Rabbit43 {
 		return
 	}
 	without := f.NewPolicies

@@ -299,12 +299,14 @@
 - name: events
   page: compatibility.md
   rows:
-    - subject: '`arguments`, `client_properties`, addresses, nested values of parameters'
+    - subject: '`arguments`, `client_properties`, addresses'
       rabbitmq: Erlang terms as text
-      brokerd: tables, plain addresses and JSON
+      brokerd: the same in RabbitMQ mode, up to 64 KiB, where the order and the width of integers can differ and no `x-queue-type` is added; otherwise tables and plain addresses
       matches:
-        - '^event .*\.Headers\.(arguments|client_properties)(\[\d+\]: "\{<<.* => -|: \[\] => (\{\}|-))$'
-        - '^event .*\.Headers\.(peer_)?host: "\{'
+        - '^event .*\.Headers\.(arguments|client_properties)(\[\d+\]: "\{<<.* => (-|"\{<<.*)|: \[\] => -)$'
+    - subject: nested values of parameters
+      rabbitmq: tables, arrays or Erlang terms
+      brokerd: JSON
     - subject: '`pid`, `connection`, `channel`'
       rabbitmq: ids of Erlang processes
       brokerd: the name of the connection or channel
@@ -316,21 +318,18 @@
         - '^event .*\.Headers\.\S+: - =>'
     - subject: empty headers, `owner_pid`, `cluster_state`, `metadata`, `consumer_count`
       rabbitmq: present
-      brokerd: omitted
+      brokerd: omitted. In RabbitMQ mode, a creation has `owner_pid`, an exchange's `policy` and the missing headers of TLS as empty strings
       matches:
         - '^event .*\.Headers\.\w+: "" => -$'
         - '^event .*\.Headers\.(cluster_state\S*|metadata|consumer_count): .* => -$'
     - subject: limits
       rabbitmq: '`name` is `limits`; those of a vhost also cause `parameter.*`'
-      brokerd: '`name` is the vhost or user; removing the last limit gives `*.limits.cleared`, except for a vhost over HTTP in RabbitMQ mode'
+      brokerd: '`name` is the same in RabbitMQ mode, and otherwise the vhost or user; there is no `parameter.*`, and removing the last limit gives `*.limits.cleared`, except for a vhost over HTTP in RabbitMQ mode'
       matches:
-        - '^event \w+\.limits\..*\.name: "limits" =>'
         - '^event parameter\.\w+ limits status: sent => -$'
-    - subject: the default exchange of a vhost
-      rabbitmq: has events
-      brokerd: has none
-      matches:
-        - '^event exchange\.\w+  status: sent => -$'
+    - subject: '`vhost.updated`, and events of the default exchange'
+      rabbitmq: sent
+      brokerd: sent only in RabbitMQ mode
     - subject: '`vhost.down`, and `parameter.*` for a mark that is set while an exchange is deleted'
       rabbitmq: sent
       brokerd: not sent
@@ -338,17 +337,15 @@
         - '^event (vhost\.down|parameter\.\w+) events-all\d+ status: sent => -$'
     - subject: deleting an operator policy
       rabbitmq: '`operator.policy.cleared`'
-      brokerd: '`policy.cleared` with `operator`'
-      matches:
-        - '^event policy\.cleared \S+ status: - => sent$'
+      brokerd: the same in RabbitMQ mode; otherwise `policy.cleared` with `operator`
     - subject: '`error` of a failed login'
       rabbitmq: a list of character codes
-      brokerd: text
+      brokerd: brokerd's own words, as such a list in RabbitMQ mode and otherwise as text
       matches:
         - '^event user\.authentication\.failure .*\.error\[\d+\]'
     - subject: federation links
       rabbitmq: have `timestamp` as an Erlang term, and `error`
-      brokerd: have another `id`, and `reason`
+      brokerd: have another `id`, and `reason`; `error` only in RabbitMQ mode
       matches:
         - '^event federation\.link.*\.(id: "\w+" => "\w+"|timestamp: .* => -)$'
 
