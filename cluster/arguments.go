@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"math"
+	"slices"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -112,6 +113,18 @@ type ConsumeArguments struct {
 	Lease    int32 // in ms; 0 for none, queue.None if not set
 	// Reading is set for a stream.
 	Reading *queue.Reading
+}
+
+// TolerateConsumeArguments returns args without the invalid ones among those that RabbitMQ does not
+// know in basic.consume, and the names of these.
+func TolerateConsumeArguments(args wire.Table) (kept wire.Table, ignored []string) {
+	for _, rule := range policy.ConsumeArguments {
+		if (rule.Name == argConsumerTimeout || rule.Name == argAckLease) && rule.Check(args) != "" {
+			args = slices.DeleteFunc(slices.Clone(args), func(f wire.Field) bool { return f.Name == rule.Name })
+			ignored = append(ignored, rule.Name)
+		}
+	}
+	return args, ignored
 }
 
 // CheckConsumeArguments validates and parses the arguments of basic.consume. Errors are 406.

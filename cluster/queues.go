@@ -109,7 +109,7 @@ func (a *Access) ensureQueue(r resource, s *QueueSpec, generated bool) (q *meta.
 		return nil, nil, false, errReserved(r)
 	}
 	typed := *s
-	typed.Tolerant = s.Tolerant || a.broker.LikeRabbitMQ()
+	typed.Unchecked = s.Unchecked || a.broker.LikeRabbitMQ()
 	if !generated {
 		a.withDefaultType(&typed)
 	}

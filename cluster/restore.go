@@ -16,7 +16,7 @@ type restoreKey struct{}
 
 // Restore returns a context for restoring the definitions of a backup. In it, PutParameter and
 // PutPolicy have no limits on size. Only an administrator's request may get it. See also
-// QueueSpec.Restored.
+// QueueSpec.Unchecked.
 func Restore(ctx context.Context) context.Context { return context.WithValue(ctx, restoreKey{}, true) }
 
 // Restores reports whether ctx comes from Restore.
@@ -24,11 +24,11 @@ func Restores(ctx context.Context) bool { return ctx.Value(restoreKey{}) != nil 
 
 // checkedArguments returns the arguments to which the rules apply.
 func (s *QueueSpec) checkedArguments() wire.Table {
-	if !s.Restored && !s.Tolerant {
+	if !s.Unchecked && !s.Tolerant {
 		return s.Arguments
 	}
 	return slices.DeleteFunc(slices.Clone(s.Arguments), func(f wire.Field) bool {
 		rule := policy.QueueArgument(f.Name)
-		return rule != nil && (rule.Tolerated() || (s.Restored && rule.Late))
+		return rule != nil && (rule.Tolerated() || (s.Unchecked && rule.Late))
 	})
 }

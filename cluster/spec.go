@@ -22,8 +22,8 @@ type QueueSpec struct {
 	Turn int
 	// Tolerant accepts any value for the arguments that are policy.ArgumentRule.Tolerated.
 	Tolerant bool
-	// Restored does so too, and for the arguments that an earlier release did not check.
-	Restored bool
+	// Unchecked does so too, and for those that neither an earlier release nor RabbitMQ knows.
+	Unchecked bool
 }
 
 // BindingSpec holds the parameters of a bind or unbind. Destination is a queue for queue.bind and

@@ -31,7 +31,7 @@ func (a *Access) Revive(shelf *meta.Queue) error {
 	if kind := shelf.StorageType(); declaredType(args) != kind { // it has been converted
 		args = args.Set(argQueueType, wire.String(kind))
 	}
-	_, err = a.DeclareQueue(QueueSpec{Name: was.Name, Durable: shelf.Durable, Arguments: args, Classic: true, Restored: true})
+	_, err = a.DeclareQueue(QueueSpec{Name: was.Name, Durable: shelf.Durable, Arguments: args, Classic: true, Unchecked: true})
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 )
 
 // Rules are the settings for clients that may change while a server runs.
@@ -75,4 +76,16 @@ func (p *limited) leave() {
 	if p != nil {
 		p.open.Add(-1)
 	}
+}
+
+// ObeyedArguments returns those arguments of a consumer that are to be checked and applied.
+func (c *Conn) ObeyedArguments(queue string, args wire.Table) wire.Table {
+	if len(args) == 0 || !c.LikeRabbitMQ() {
+		return args
+	}
+	kept, ignored := cluster.TolerateConsumeArguments(args)
+	if len(ignored) > 0 {
+		c.Log.Warn("invalid arguments of a consumer are ignored", "vhost", c.VHost, "queue", queue, "arguments", ignored)
+	}
+	return kept
 }

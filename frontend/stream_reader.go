@@ -35,7 +35,7 @@ func (d *Deliveries) consumeArguments(name string, h queue.Handle, m *Subscripti
 	case m.Reading != nil:
 		return cluster.ConsumeArguments{Timeout: queue.None, Reading: m.Reading}, nil
 	case !isStream:
-		return cluster.CheckConsumeArguments(name, vhost, m.Arguments)
+		return cluster.CheckConsumeArguments(name, vhost, d.c.ObeyedArguments(name, m.Arguments))
 	case d.prefetch == 0:
 		return args, wire.Errorf(wire.PreconditionFailed, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", name, vhost)
 	case m.NoAck:
@@ -43,7 +43,7 @@ func (d *Deliveries) consumeArguments(name string, h queue.Handle, m *Subscripti
 	case d.shared.Limit() > 0:
 		return args, wire.Errorf(wire.NotImplemented, "queue '%s' in vhost '%s' does not support global qos", name, vhost)
 	}
-	return cluster.CheckStreamArguments(name, vhost, m.Tag, m.Arguments, d.c.Clock())
+	return cluster.CheckStreamArguments(name, vhost, m.Tag, d.c.ObeyedArguments(name, m.Arguments), d.c.Clock())
 }
 
 func newStreamReader(c *Consumer, chunks *atomic.Int64) *streamReader {

@@ -233,7 +233,8 @@ func (a *application) put(ctx context.Context, step *Step) (err error) {
 		_, err = a.b.Admin().DeclareExchange(ctx, i.VHost, *i.spec())
 	case *queue:
 		spec := *i.spec()
-		spec.Tolerant, spec.Restored = true, cluster.Restores(ctx)
+		spec.Tolerant = true
+		spec.Unchecked = cluster.Restores(ctx) || a.b.Admin().ToolsLikeRabbitMQ()
 		if a.o.Spread {
 			spec.Turn = 1 + int(i.index)
 		}

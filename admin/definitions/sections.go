@@ -408,12 +408,13 @@ func (p *parser) queue(f *fields) {
 	p.homeless(q, given)
 	spec := q.spec()
 	err := cluster.CheckQueue(q.VHost, spec)
-	spec.Tolerant = true
+	spec.Tolerant, spec.Unchecked = true, p.likeRabbitMQ() && !p.restores
 	if err != nil && cluster.CheckQueue(q.VHost, spec) == nil {
 		p.warn(q.at, q.path()+".arguments", "stored as RabbitMQ stores them, and without effect where they are wrong: "+err.Error())
 		err = nil
 	}
-	if spec.Restored = true; err != nil && p.restores && cluster.CheckQueue(q.VHost, spec) == nil {
+	spec.Unchecked = true
+	if err != nil && p.restores && cluster.CheckQueue(q.VHost, spec) == nil {
 		p.warn(q.at, q.path()+".arguments", "restored as they were, and without effect where they are wrong: "+err.Error())
 		err = nil
 	}

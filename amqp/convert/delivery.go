@@ -83,7 +83,8 @@ func setByBroker(name []byte) bool {
 	switch string(name) {
 	case headerDeath, "x-first-death-exchange", "x-first-death-queue", "x-first-death-reason",
 		"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason",
-		headerCC, annotationCC, "x-received-from", "x-shovelled", "x-shovelled-timestamp", "x-shovel-redelivered":
+		headerCC, annotationCC, "x-received-from", "x-shovelled", "x-shovelled-timestamp", "x-shovel-redelivered",
+		"x-opt-shovelled-timestamp", "x-opt-shovelled-by", "x-opt-shovel-type", "x-opt-shovel-name":
 		return true
 	}
 	return false

@@ -74,7 +74,7 @@ func (t TopicRules) FromMQTT(buf []byte, m *wiremqtt.Message, origin uint64, r *
 	}
 	buf = binary.BigEndian.AppendUint64(append(buf, MQTTKind, flags), origin)
 	buf = append(binary.BigEndian.AppendUint16(buf, uint16(len(m.Topic))), m.Topic...)
-	c := fromMQTT{ttl: -1, rules: t}
+	c := fromMQTT{ttl: -1, arrived: r.Arrived, rules: t}
 	for p := range m.Properties.All {
 		switch p.ID {
 		case wiremqtt.TopicAlias, wiremqtt.WillDelay:
@@ -105,6 +105,7 @@ func (t TopicRules) FromMQTT(buf []byte, m *wiremqtt.Message, origin uint64, r *
 type fromMQTT struct {
 	contentType, correlation, response []byte // nil if absent
 	ttl                                int64  // milliseconds, -1 for none
+	arrived                            int64  // Unix milliseconds
 	rules                              TopicRules
 }
 
@@ -125,6 +126,10 @@ func (c *fromMQTT) appendProperties(b []byte, m *wiremqtt.Message) []byte {
 	}
 	if c.ttl >= 0 {
 		b, flags = endShort(strconv.AppendInt(append(b, 0), c.ttl, 10), len(b)), flags|wire.FlagExpiration
+		if c.rules.LikeRabbitMQ {
+			b = binary.BigEndian.AppendUint64(b, uint64(c.arrived/1000))
+			flags |= wire.FlagTimestamp
+		}
 	}
 	binary.BigEndian.PutUint16(b[start:], uint16(flags))
 	return b

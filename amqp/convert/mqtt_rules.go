@@ -8,8 +8,8 @@ type TopicRules struct {
 	ByKey bool
 	// Sparkplug keeps a first level such as "spBv1.0" in one word of the key, "spBv1___0".
 	Sparkplug bool
-	// LikeRabbitMQ gives subscribers the KeyTopic where their filters allow it, and leaves a value
-	// of AMQP 1.0 encoded.
+	// LikeRabbitMQ gives subscribers the KeyTopic where their filters allow it, leaves a value
+	// of AMQP 1.0 encoded, and adds a timestamp to a message that expires.
 	LikeRabbitMQ bool
 }
 

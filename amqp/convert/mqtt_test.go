@@ -91,3 +91,14 @@ func TestSparkplugKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestExpiryBringsTimestampLikeRabbitMQ(t *testing.T) {
+	m := mq.Message{Topic: []byte("t"), Properties: mq.Properties(nil).AddNumber(mq.MessageExpiry, 2)}
+	for like, want := range map[bool]uint64{false: 0, true: 7} {
+		r := block.Record{Arrived: 7500}
+		TopicRules{LikeRabbitMQ: like}.FromMQTT(nil, &m, 1, &r)
+		if p, err := wire.ParseProperties(r.Properties); err != nil || p.Timestamp != want || p.Expiration != "2000" {
+			t.Errorf("got %+v, %v, want the timestamp %d", p, err, want)
+		}
+	}
+}

@@ -189,7 +189,7 @@ var table = [...]Row{
 	PasswordHashes: {Name: "password-hashes", Release: meta.Release06, Setting: "auth.password_hash", find: (*finder).settings,
 		Summary: "In RabbitMQ mode, new passwords get SHA-256 or the hash that `password_hashing_module` names, instead of argon2id. Stored hashes stay."},
 	LikeRabbitMQ: {Name: "like-rabbitmq", Release: meta.Release06, Setting: "amqp.like_rabbitmq", find: (*finder).likeRabbitMQ,
-		Summary: "In RabbitMQ mode, a consumer without heartbeats that reads nothing is disconnected, and 20 nacks dead-letter a message of a quorum queue. MQTT's topics with dots, its payloads from AMQP 1.0, returned messages, and the answers to invalid arguments, filters and vhosts are RabbitMQ's. So are the keys and headers of events, where tables and addresses become Erlang terms. LDAP may take a whole DN as a name."},
+		Summary: "In RabbitMQ mode, a consumer without heartbeats that reads nothing is disconnected, and 20 nacks dead-letter a message of a quorum queue. MQTT's topics with dots, its payloads from AMQP 1.0, returned messages, and the answers to invalid arguments, filters and vhosts are RabbitMQ's. So are the keys and headers of events, where tables and addresses become Erlang terms. LDAP may take a whole DN as a name. Messages gain RabbitMQ's timestamp from MQTT, and its annotations from shovels."},
 	JoinedData: {Name: "joined-data", Release: meta.Release06,
 		NoObjects: "It depends on how each message is published and consumed.",
 		Summary:   "A body of several data sections of AMQP 1.0 reaches other protocols as its data, without framing. Messages that are in queues already stay as they are."},

@@ -90,6 +90,7 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 			return failure(notImplemented, "stream '%s' keeps its messages, so its distribution-mode is copy", name)
 		}
 		source.DistributionMode = modeCopy
+		sub.Arguments = c.ObeyedArguments(name, sub.Arguments)
 		err = f.read(name, c.VHost, &sub, c.Clock())
 	case len(f.arguments) > 0:
 		return failure(notImplemented, "queue '%s' is not a stream, so it has no offsets or filter values", name)
@@ -187,9 +188,13 @@ func (l *link) dropInvalidFilters(source *wire10.Terminus) {
 		key, v := it.Next(), it.Next()
 		entry := wire10.AppendValue(wire10.AppendValue(nil, key), v)
 		alone, _ := wire10.Begin(nil)
-		_, err := filter.Compile(wire10.Encoded(wire10.EndMap(append(alone, entry...), start)))
-		if err != nil && streamFilter(key, v) == "" {
-			l.s.warn(filterIgnored, failure(invalidField, "%v", err))
+		f, err := parseFilters(wire10.Encoded(wire10.EndMap(append(alone, entry...), start)))
+		// RabbitMQ too refuses a text that is no offset.
+		if err == nil && !(v.IsText() && streamFilter(key, v) == "x-stream-offset") {
+			_, err = cluster.CheckStreamArguments(source.Address, l.s.conn.VHost, "", f.arguments, l.s.conn.Clock())
+		}
+		if err != nil && len(key.Bytes()) <= block.MaxNameLen { // a long name may be that of a valid filter
+			l.s.warn(filterIgnored, err)
 		} else {
 			kept = append(kept, entry...)
 		}

@@ -169,18 +169,23 @@ func (p *publisher) alias(n uint16, topic []byte) []byte {
 }
 
 // convert sets p.record. A message that differs from the last only in its payload costs two
-// comparisons. Times are set only if it is stored apart from the Publisher, which has its own.
+// comparisons. Times are set only if it is stored apart from the Publisher, which has its own, or
+// if it gets a timestamp.
 func (p *publisher) convert(m *wiremqtt.Message) {
 	r, last := &p.record, &p.last
-	same, stored := bytes.Equal(m.Topic, last.Topic), m.Retain || m.QoS == 2
-	if same && !stored && !last.Retain && m.QoS == last.QoS && bytes.Equal(m.Properties, last.Properties) {
+	same, timed := bytes.Equal(m.Topic, last.Topic), m.Retain || m.QoS == 2
+	if len(m.Properties) > 0 && !timed && p.conn.LikeRabbitMQ() {
+		_, timed = m.Properties.Get(wiremqtt.MessageExpiry)
+	}
+	if same && !timed && !last.Retain && m.QoS == last.QoS && bytes.Equal(m.Properties, last.Properties) {
 		r.Body = m.Payload
 		return
 	}
 	if !same {
 		p.Reroute() // different topics can have the same routing key
 	}
-	if r.Exchange = p.conn.protocol.exchange; stored {
+	r.Exchange = p.conn.protocol.exchange
+	if timed {
 		r.Arrived = p.conn.Clock().Now()
 	}
 	p.encoded = p.conn.vhost().PublishingRules().FromMQTT(p.encoded[:0], m, p.conn.origin, r)

@@ -240,7 +240,7 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 		return s.dropUnroutable || s.dropsByDefault && s.links.Broker.Adopted(upgrade.ShovelUnroutable)
 	}
 	pump := link.Pump{Mode: s.mode, DropUnroutable: drops, Reporter: r, Budget: s.links.Budget(),
-		Transform: func(m *link.Message) (bool, error) { return true, s.transform(m, &hop) }}
+		Transform: func(m *link.Message) (bool, error) { return true, s.transform(m, &hop, s.links.Broker.LikeRabbitMQ) }}
 	defer func() { to.Close() }()
 	pump.Reopen = func(ctx context.Context) (link.Sink, error) {
 		c, err := s.links.Dial(ctx, s.destination.uris, s.dialOptions(&s.destination))

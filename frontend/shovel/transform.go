@@ -90,8 +90,21 @@ func (s *shovel) hop(from, to link.URI) wire.Value {
 	return wire.TableValue(t)
 }
 
+// annotate adds the headers that become RabbitMQ's annotations for a destination of AMQP 1.0.
+func (d *definition) annotate(p *wire.Properties, hop wire.Table) {
+	if d.forwardHeaders {
+		for _, name := range []string{"shovelled-by", "shovel-type", "shovel-name"} {
+			v, _ := hop.Get(name)
+			p.Headers = p.Headers.Set("x-opt-"+name, v)
+		}
+	}
+	if d.timestampHeader {
+		p.Headers = p.Headers.Set("x-opt-shovelled-timestamp", wire.Int64(time.Now().UnixMilli()))
+	}
+}
+
 // transform addresses a message. It parses the properties only if they have to change.
-func (d *definition) transform(m *link.Message, hop *wire.Value) error {
+func (d *definition) transform(m *link.Message, hop *wire.Value, likeRabbitMQ func() bool) error {
 	to := &d.destination
 	if to.hasExchange {
 		m.Exchange = to.Exchange
@@ -118,6 +131,9 @@ func (d *definition) transform(m *link.Message, hop *wire.Value) error {
 		}
 		if d.timestampHeader {
 			p.Headers = p.Headers.Set(timestampHeader, wire.Int64(time.Now().Unix()))
+		}
+		if to.Address != "" && likeRabbitMQ() {
+			d.annotate(p, hop.Table)
 		}
 		if m.Redelivered {
 			p.Headers = p.Headers.Set(redeliveredHeader, wire.Bool(true))

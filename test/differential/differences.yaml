@@ -31,7 +31,7 @@
         - '^row invalid x-overflow: .*invalid_overflow\\"" => .*invalid_overflow: want drop-head, reject-publish, reject-publish-dlx or block-publish\\""$'
     - subject: an invalid value of an argument that RabbitMQ does not check, such as `x-consumer-timeout`
       rabbitmq: accepted
-      brokerd: 406, but a warning in RabbitMQ mode and in definitions. The bounds of deduplication, brokerd's own arguments and those of `basic.consume` always give 406
+      brokerd: a warning in RabbitMQ mode, and for RabbitMQ's arguments in definitions; otherwise 406. The bounds of deduplication always give 406
       why: mistakes should be reported
     - subject: '`mandatory` direct reply to a requester that has cancelled'
       rabbitmq: dropped
@@ -79,7 +79,7 @@
     - subject: '`CC` header after dead-lettering with `x-dead-letter-routing-key`'
       rabbitmq: kept
       brokerd: removed; its keys are in `x-death`
-      why: it no longer describes how the message was routed
+      why: the next dead-lettering would route by it again
       matches:
         - '^\w+ classic from amqp091\S*([hH]eaders\.CC|x-cc)\[0\]: .* => -$'
     - subject: order of headers
@@ -262,12 +262,12 @@
         - '^stomp .*\.x-correlation-id: \S+ => "�'
     - subject: expiry
       rabbitmq: dropped between MQTT and 1.0, and on the way to MQTT; an MQTT message with an expiry gains a `timestamp`
-      brokerd: kept in every direction; no timestamp is added
+      brokerd: kept in every direction; the timestamp is added only in RabbitMQ mode
       why: a reader can tell how long a message is valid
       matches:
         - '^\w+ \w+ from mqtt\S*\.(ttl|[eE]xpiration): - =>'
         - '^mqtt .*\.hours: - => 10$'
-        - '^\w+ \w+ from mqtt\S*\.([tT]imestamp|creation-time): .*now in.* => -$'
+        - '^\w+ \w+ from mqtt\S*\.([tT]imestamp|creation-time): (.*now in.* => -|- => .*now in.*)$'
     - subject: '`ttl` of a dead letter, for 1.0'
       rabbitmq: still shown if it was published over 0-9-1
       brokerd: removed
@@ -671,7 +671,7 @@
   rows:
     - subject: a filter that cannot be obeyed
       rabbitmq: delivers every message
-      brokerd: the same in RabbitMQ mode, with a warning, unless it is a stream's offset or filter value; otherwise refuses the attach
+      brokerd: the same in RabbitMQ mode, with a warning; otherwise refuses the attach
     - subject: the first messages for a link whose credit comes with its attach
       rabbitmq: usually follow the answer after a moment
       brokerd: can arrive with the answer, so a handler may run before the call that creates the consumer returns

@@ -14,8 +14,10 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/test10"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -164,15 +166,24 @@ func TestFrozenConsumerWithoutHeartbeats(t *testing.T) {
 
 func TestMistakesThatRabbitMQAccepts(t *testing.T) {
 	aroundFinish(t, func(s upgradedSite) {
-		for _, key := range []string{"x-consumer-timeout", "x-delivery-limit", "x-queue-master-locator", "x-quorum-target-group-size", "x-max-length"} {
+		for _, key := range []string{"x-consumer-timeout", "x-delivery-limit", "x-queue-master-locator", "x-quorum-target-group-size",
+			"x-ack-lease", "x-dispatch", "x-max-delivery-rate", "x-max-length"} {
 			_, err := s.channel().QueueDeclare(key, true, false, false, false, amqp.Table{"x-queue-type": "quorum", key: "odd"})
 			s.changes(key+" accepted", err == nil, false, key != "x-max-length")
 		}
 		s.changes("warned", strings.Contains(s.host.Log(), "an invalid queue argument"), false, true)
+		s.declare("consumed", "classic")
+		for _, key := range []string{"x-consumer-timeout", "x-ack-lease", "x-priority"} {
+			_, err := s.channel().Consume("consumed", "", false, false, false, false, amqp.Table{key: "odd"})
+			s.changes(key+" of a consumer accepted", err == nil, false, key != "x-priority")
+		}
+		_, err := s.raw().Attach(from(s.declare("log", "stream"), offsetSpec, "odd"))
+		s.fails(err, "x-stream-offset")
 
 		for _, source := range []wire10.Attach{
 			from(s.declare("q", "classic"), sqlFilter, "a = 1"),
 			from(s.declare("s", "stream"), offsetSpec, "first", "example:unknown", "", sqlFilter, "= ="),
+			from(s.declare("t", "stream"), offsetSpec, "first", "rabbitmq:stream-match-unfiltered", "odd"),
 		} {
 			if !s.finished {
 				_, err := s.raw().Attach(source)
@@ -227,6 +238,36 @@ func TestReturnWithoutBCC(t *testing.T) {
 	})
 }
 
+func TestEventsLikeRabbitMQ(t *testing.T) {
+	aroundFinish(t, func(s upgradedSite) {
+		ch := s.channel()
+		s.declare("events", "classic")
+		s.ok(ch.QueueBind("events", "consumer.created", "amq.rabbitmq.event", false, nil))
+		s.equal("found by the survey", strings.Contains(fmt.Sprint(s.Broker().SurveyUpgrade().Effects(upgrade.LikeRabbitMQ)), "-> events"), true)
+		time.Sleep(time.Second) // the publisher of events sees the binding
+		d := <-must(ch.Consume("events", "", true, false, false, false, amqp.Table{"k": "v"}))
+		s.changes("arguments", fmt.Sprint(d.Headers["arguments"]), "map[k:v]", `[{<<"k">>,longstr,<<"v">>}]`)
+	})
+}
+
+func TestShovelAnnotatesLikeRabbitMQ(t *testing.T) {
+	aroundFinish(t, func(s upgradedSite) {
+		s.publish(s.declare("from", "classic"), data("m"))
+		value := fmt.Appendf(nil, `{"src-uri": "amqp://", "src-queue": "from", "dest-protocol": "amqp10", "dest-uri": "amqp://guest:guest@%s",
+			"dest-address": %q, "dest-add-forward-headers": true, "dest-add-timestamp-header": true}`, s.host.AMQP(), s.declare("to", "classic"))
+		must(s.Broker().Admin().PutParameter(cluster.WithAuthor(s.ctx, meta.Author{Administrator: true}),
+			meta.Parameter{VHost: "/", Component: "shovel", Name: "mover", Value: value}))
+		select {
+		case d := <-must(s.channel().Consume("to", "", true, false, false, false, nil)):
+			s.changes("name", fmt.Sprint(d.Headers["x-opt-shovel-name"]), "<nil>", "mover")
+			at, _ := d.Headers["x-opt-shovelled-timestamp"].(int64)
+			s.changes("has the time", time.Since(time.UnixMilli(at)) < time.Hour, false, true)
+		case <-time.After(time.Minute):
+			s.Errorf("the shovel has moved nothing")
+		}
+	})
+}
+
 func TestMQTTDeliveriesLikeRabbitMQ(t *testing.T) {
 	t.Parallel()
 	s := startMQTT(t, likeRabbitMQ, func(c *config.Config) { c.MQTT.MatchKeys = true })
@@ -239,6 +280,13 @@ func TestMQTTDeliveriesLikeRabbitMQ(t *testing.T) {
 	value := wire10.AppendString(wire10.AppendDescriptor(nil, wire10.SectionValue), "text")
 	s.ok(dialForClean(s).Publish("amq.topic", "value", false, false, amqp.Publishing{Type: "amqp-1.0", Body: value}))
 	c.expect("value", string(value), 0)
+
+	ch := dialForClean(s)
+	must(ch.QueueDeclare("timed", true, false, false, false, nil))
+	s.ok(ch.QueueBind("timed", "timed", "amq.topic", false, nil))
+	s.dial("").publish(withNumber(message("timed", "m", 1), wiremqtt.MessageExpiry, 100_000))
+	d := <-must(ch.Consume("timed", "", true, false, false, false, nil))
+	s.equal("has a timestamp", d.Timestamp.Unix() > 0, true)
 }
 
 func TestSTOMPLoginWithEscapes(t *testing.T) {
