@@ -60,3 +60,15 @@ func TestStartupLines(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestUnusedSettingsDoNotStopTheStart(t *testing.T) {
+	for _, g := range []given{
+		advanced(`[{rabbit, [{config_entry_decoder, [{passphrase, prompt}]}]}].`),
+		conf("password_hashing_module.auth = x"),
+		conf("cluster_tags.tls = " + strings.Repeat("x", 300)),
+	} {
+		if _, err := g.settings(t); err != nil {
+			t.Errorf("%v: %v", g, err)
+		}
+	}
+}

@@ -63,6 +63,7 @@ var verdicts = []struct {
 	{meaningless, "", sections(`tracing`), "brokerctl trace follows messages"},
 	{meaningless, "", sections(`motd_file product(_name|_version)?`), "amqp.product and amqp.version say what clients are told"},
 	{meaningless, "", sections(`cluster_tags`), "it is a section"},
+	{meaningless, "", sections(`password_hashing_module`), "it takes the name of one module"},
 	{meaningless, "", sections(`server_properties license_line`), "clients are told brokerd's own properties"},
 	{meaningless, "", sections(`track_auth_attempt_source`), "the log has the sources of failed logins"},
 	{meaningless, "", sections(`auth_mechanism_ssl.name_from`), "RabbitMQ does not read it either; set ssl_cert_login_from"},
