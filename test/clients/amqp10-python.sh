@@ -32,6 +32,9 @@ until grep -qs 'Server startup complete' "$work/log"; do
 	sleep 0.5
 done
 
+# The client parses all trusted authorities for each connection. With those of the system, that can outlast a test's token.
+export SSL_CERT_FILE=$PWD/.ci/certs/ca_certificate.pem
+
 # The client's threads can crash its interpreter. That fails one test, and a new process runs the rest.
 pytest() { no_proxy='*' "${PYTHON:-python3}" -um pytest "$@"; }
 mapfile -t left < <(pytest -q --collect-only "$@" | grep '^tests/.*::')
