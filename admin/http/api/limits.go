@@ -49,7 +49,7 @@ func listVHostLimits(c *call) (any, error) {
 	for vhost := range c.vhosts() {
 		l := c.api.Broker.VHostLimits(vhost)
 		// RabbitMQ shows limits that have become empty only in the list of all vhosts.
-		if len(l) > 0 || (l != nil && c.likeRabbitMQ() && !c.oneVHost()) {
+		if len(l) > 0 || (l != nil && c.likeRabbitMQ() && c.params["vhost"] == "") {
 			all = append(all, limited{vhost, l})
 		}
 	}
