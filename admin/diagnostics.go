@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/admin/migrate"
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/admin/trial"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -64,6 +65,7 @@ func (svc *diagnosticService) Diagnose(ctx context.Context, r *adminv1.DiagnoseR
 		Nodes:       func() []*adminv1.Node { return nodesOf(svc.broker) },
 		Clocks:      func() []doctor.ClockReading { return svc.readClocks(ctx) },
 		Setting:     func(key string) map[string]string { return svc.readSetting(ctx, key) },
+		Trial:       func() *adminv1.Trial { return trial.Status(svc.broker.State()) },
 		Traffic:     func() map[string]frontend.Traffic { return svc.sampler.census().traffic },
 
 		MissingCopies: func() []doctor.MissingCopies { return svc.members.missingCopies(ctx) },

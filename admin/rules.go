@@ -45,6 +45,12 @@ var rules = map[string]rule{
 	prefix + "NodeService/ResetLogins":    {tag: administrator, change: true, whole: true},
 	prefix + "NodeService/GetEnvironment": {tag: administrator},
 
+	prefix + "TrialService/StartTrial": {tag: administrator, change: true, whole: true},
+	prefix + "TrialService/GetTrial":   {tag: monitoring},
+	prefix + "TrialService/StopTrial":  {tag: administrator, change: true},
+	prefix + "TrialService/ClearTrial": {tag: administrator, change: true},
+	prefix + "TrialService/TendTrial":  {tag: administrator, change: true},
+
 	prefix + "NodeService/ExplainLogin":    {tag: administrator},
 	prefix + "NodeService/ClearLoginCache": {tag: administrator, change: true},
 

@@ -112,6 +112,9 @@ func New(o Options) (*Server, error) {
 	s.sampler = &sampler{broker: o.Broker, amqp: o.AMQP, host: o.Host, log: o.Logger, started: time.Now(),
 		meter: rates.NewMeter(o.Broker, o.Broker.NodeID()), index: &queueIndex{broker: o.Broker}, wanted: make(chan struct{}, 1)}
 	s.services, s.departures = newServices(o, s.sampler, s.migrations)
+	if o.Links != nil {
+		o.Links.Register(s.services.trial.trials.Kind())
+	}
 	s.serving.Go(func() { s.sampler.keepTimeline(s.running.Done()) })
 	s.serving.Go(func() { s.sampler.measure(s.running.Done()) })
 	s.methods = newMethodTable(s.services)

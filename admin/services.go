@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/admin/migrate"
+	"github.com/brokerd/brokerd/admin/trial"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -40,6 +41,7 @@ type services struct {
 	record     recordService
 	standby    standbyService
 	stream     streamService
+	trial      trialService
 	undo       undoService
 	upgrade    upgradeService
 	user       userService
@@ -83,6 +85,8 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.record = recordService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.standby = standbyService{pair: o.Standby}
 	s.stream = streamService{broker: o.Broker}
+	s.trial = trialService{broker: o.Broker, host: o.Host, started: sm.started, peers: others,
+		trials: trial.New(o.Broker, migrations, s.trial.tendAll, o.Logger)}
 	s.undo = undoService{broker: o.Broker, peers: others}
 	s.upgrade = upgradeService{broker: o.Broker, previews: &s.preview, queues: &s.queue, links: &s.link, pair: o.Standby}
 	s.user = userService{broker: o.Broker, peers: others}
@@ -118,6 +122,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterRecordServiceServer(r, &s.record)
 	adminv1.RegisterStandbyServiceServer(r, &s.standby)
 	adminv1.RegisterStreamServiceServer(r, &s.stream)
+	adminv1.RegisterTrialServiceServer(r, &s.trial)
 	adminv1.RegisterUndoServiceServer(r, &s.undo)
 	adminv1.RegisterUpgradeServiceServer(r, &s.upgrade)
 	adminv1.RegisterUserServiceServer(r, &s.user)

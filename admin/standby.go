@@ -22,7 +22,7 @@ func (s *Server) Standby() *adminv1.Standby { return s.opts.Standby.Status() }
 
 // ownAffairs begins the names of the changes that concern only this cluster's nodes and disks.
 var ownAffairs = []string{"ClusterService/", "NodeService/", "MemberService/", "UpgradeService/", "StandbyService/", "DiagnosticService/",
-	"ConnectionService/", "QueueService/MoveQueue", "UndoService/EraseKept"}
+	"ConnectionService/", "QueueService/MoveQueue", "UndoService/EraseKept", "TrialService/StopTrial"}
 
 // needsServing reports whether a method changes what a standby copies.
 func needsServing(method string) bool {

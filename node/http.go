@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/admin/http"
 	"github.com/brokerd/brokerd/admin/http/api"
 	"github.com/brokerd/brokerd/admin/metrics"
+	"github.com/brokerd/brokerd/admin/trial"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
@@ -150,6 +151,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		MetadataLeads: group.IsLeader(), MetadataHasLeader: group.Leader() != "", RelayedLinks: len(n.broker.Cluster().Relays()),
 		ChokedLinks: len(n.broker.Cluster().Choked()),
 		MemoryUsed:  memoryInUse(), MemoryLimit: n.live.Load().Memory.Watermark(),
+		Trial:         trial.Status(n.broker.State()),
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(), Standby: n.admin.Standby(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}

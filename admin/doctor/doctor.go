@@ -48,6 +48,7 @@ type Node struct {
 	Traffic     func() map[string]frontend.Traffic           // by vhost
 	Losses      func(localOnly bool) []*adminv1.LostMessages // within LossWindow
 	Migration   func() *adminv1.Migration
+	Trial       func() *adminv1.Trial
 	Links       func(kind adminv1.LinkKind, vhost string) []link.Status
 	Link        func(*link.Status) *adminv1.Link
 	StreamStats func(q *meta.Queue, details bool) *adminv1.StreamStats
@@ -160,6 +161,7 @@ var checks = []struct {
 	{"login_backends", false, (*diagnosis).loginBackends, "a directory, service or token provider that fails or is slow"},
 	{"wrong_passwords", false, (*diagnosis).wrongPasswords, "addresses that are slowed down after wrong passwords"},
 	{"maintenance", false, (*diagnosis).maintenance, "a node that is drained or refuses new clients"},
+	{"trial", true, (*diagnosis).trial, "a trial on RabbitMQ's traffic, its copies, and tracing that it has not put back"},
 	{"restore", true, (*diagnosis).restores, "an unfinished restore, whose queues are frozen"},
 	{"migration", false, (*diagnosis).migration, "an unfinished migration from RabbitMQ, and its problems"},
 	{"standby", true, (*diagnosis).standby, "a standby that fails or is 30 s behind, what it keeps of the primary's losses, and what is left to do after a promotion"},

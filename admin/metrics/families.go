@@ -122,7 +122,7 @@ func families(s *Snapshot) []family {
 	list = append(list, lossFamilies(s.Broker.Losses)...)
 	list = append(list, subscriberFamilies(s.Broker.Subscribers)...)
 	return slices.Concat(list, linkFamilies(s), messageFamilies(&s.Server), deadLetterFamilies(s), channelFamilies(s),
-		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused), migrationFamilies(s), heldFamilies(s),
+		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused), migrationFamilies(s), trialFamilies(s), heldFamilies(s),
 		contentFamilies(s), quorumFamilies(s), placementFamilies(s), streamFamilies(s), mqttFamilies(s), undoFamilies(s.Undo), metadataFamilies(s), resourceFamilies(s))
 }
 

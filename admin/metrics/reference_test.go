@@ -35,6 +35,7 @@ func TestManualListsMessageCounters(t *testing.T) {
 
 func TestManualListsNodeMetrics(t *testing.T) {
 	s := world(1).Snapshot() // with all that has metrics only while it exists
+	s.Trial = &adminv1.Trial{Phase: adminv1.TrialPhase_TRIAL_PHASE_RUNNING}
 	s.Migration, s.Quotas = &adminv1.Migration{Surveyed: timestamppb.Now()}, []quota.Status{{}}
 	s.Logins.Backends, s.Input.Bytes = map[string]auth.Stats{"internal": {}}, map[string]uint64{"frames": 0}
 	s.Zone.Zone, s.Peers = "a", []string{"n2"}

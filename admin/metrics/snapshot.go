@@ -93,6 +93,7 @@ type Snapshot struct {
 	Output    struct{ Bytes, Waiting int64 }
 
 	Migration *adminv1.Migration // nil unless this node runs one
+	Trial     *adminv1.Trial
 	Standby   *adminv1.Standby
 
 	Quorum          groups.Stats

@@ -105,7 +105,7 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	}
 	before := specIn(s.broker.State())
 	if before.Trial != nil {
-		return nil, errTrial
+		return nil, ErrTrial
 	}
 	sp.revision, sp.ID = before.revision, s.idAfter(before)
 	if err := p.follow(before); err != nil {

@@ -78,7 +78,8 @@ type spec struct {
 	RestartDelays, IgnoreIdleClients, OnlyChosen bool
 }
 
-var errTrial = errors.New("this cluster holds a trial's copies: run brokerctl migrate trial clear first")
+// ErrTrial refuses what could let the copies of a trial leave, or mix them with real messages.
+var ErrTrial = errors.New("this cluster holds a trial's copies: run brokerctl migrate trial clear first")
 
 // specIn returns the spec in s. Its phase is 0 if there has been no migration.
 func specIn(s *meta.State) *spec {

@@ -76,6 +76,7 @@ const (
 	FeatureGaps          Feature = 18 // stored; a stream skips offsets
 	FeatureLeanBlocks    Feature = 18 // stored; blocks without their shared bodies and settled records
 	FeatureLinkQueries   Feature = 18 // an older node runs no link whose URI has an unknown parameter
+	FeatureTrials        Feature = 18 // an older node would run links and migrations beside the copies of a trial
 	FeatureLegacyKeys    Feature = 18 // the policy keys queue-master-locator, shards-per-node and routing-key
 	FeatureWayBack       Feature = 18 // an older node takes the way back to RabbitMQ for a plain abort
 	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby

@@ -22,6 +22,9 @@ type Kind struct {
 	Plan func(s *meta.State) []Job
 	// AnyRole lets the jobs run in a cluster that does not serve, such as a standby.
 	AnyRole bool
+	// Suspends, if set, returns why the jobs of all kinds without AnyRole must not run, or nil.
+	// Affected must report the changes that alter its result.
+	Suspends func(s *meta.State) error
 }
 
 // Job is work that runs on one node of the cluster at a time.

@@ -123,8 +123,12 @@ func (s *Supervisor) follow(state *meta.State, changes []meta.Change) {
 		_, assignment := c.Entity().(*meta.Assignment)
 		return node && s.looping || assignment
 	})
+	affected := func(k *plannedKind) bool {
+		return slices.ContainsFunc(changes, func(c meta.Change) bool { return c.ChangesPairing() || k.Affected(state, c) })
+	}
+	all := changes == nil || slices.ContainsFunc(s.kinds, func(k *plannedKind) bool { return k.Suspends != nil && affected(k) })
 	for _, k := range s.kinds {
-		if changes == nil || slices.ContainsFunc(changes, func(c meta.Change) bool { return c.ChangesPairing() || k.Affected(state, c) }) {
+		if all || affected(k) {
 			k.stale, matters = true, true
 		}
 	}
@@ -166,9 +170,11 @@ func (s *Supervisor) plan() plan {
 		if stale {
 			k.jobs = make(map[Key]*Job)
 			state := s.Broker.State()
+			suspension := s.suspension(state)
 			for _, j := range k.Plan(state) {
-				if j.Kind = k.Name; !state.Serves() && !k.AnyRole {
-					j.Disabled = state.Refusal().Error()
+				j.Kind = k.Name
+				if suspension != nil && !k.AnyRole {
+					j.Disabled = suspension.Error()
 				}
 				k.jobs[j.Key] = &j
 			}
@@ -176,6 +182,22 @@ func (s *Supervisor) plan() plan {
 		p[k.Name] = k.jobs
 	}
 	return p
+}
+
+// suspension returns why only jobs with Kind.AnyRole may run, or nil.
+func (s *Supervisor) suspension(state *meta.State) error {
+	if !state.Serves() {
+		return state.Refusal()
+	}
+	for _, k := range s.kinds {
+		if k.Suspends == nil {
+			continue
+		}
+		if err := k.Suspends(state); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Statuses returns all jobs of a kind, by vhost and name.

@@ -118,6 +118,7 @@ var needs = map[string]string{
 	"MessageService": "management+vhost", "MessageService.ExplainRoute": "management+vhost|monitoring", "MessageService.TraceMessages": "administrator",
 	"MQTTService": "management+vhost", "MQTTService.ListMQTTSessions": "management+vhost|monitoring",
 	"StreamService": "management+vhost", "StreamService.ListSuperStreams": "management+vhost|monitoring",
+	"TrialService": "administrator", "TrialService.GetTrial": "monitoring",
 	"MigrationService": "administrator", "MigrationService.GetMigration": "monitoring",
 	"MemberService": "administrator", "MemberService.ListMembers": "management+vhost|monitoring",
 	"StandbyService": "administrator", "StandbyService.GetStandby": "monitoring",

@@ -607,6 +607,19 @@ test('a migration shows its progress, and is finished', async t => {
   await send(PAGE, 'DELETE', 'vhosts/legacy')
 })
 
+test('a trial shows its verdict, and the tracing that it has left on', async t => {
+  const page = await open(t, 'guest')
+  const trial = {
+    ...await api('brokerd/trial'), phase: 'ended', result: 'different', from: 'http://rabbit:15672', vhosts: ['shop'], replayed: 9, misrouted: 7,
+    tracing: ['rabbitmqctl trace_off'], not_covered: ['direct replies'], nodes: [{ node: 'east', cpu_cores: 0.5, memory_bytes: 1e8, disk_bytes: 1e6 }],
+    examples: [{ kind: 'misrouted', vhost: 'shop', exchange: 'sales', routing_key: 'new', text: 'a binding is missing here', count: 7 }],
+  }
+  await page.route('**/brokerd/trial', route => route.fulfill({ json: trial }))
+  await view(page, 'Migration')
+  for (const text of ['Verdict: messages were refused here', 'a binding is missing here', 'rabbitmqctl trace_off']) await page.getByText(text).waitFor()
+  await look(page, 'trial')
+})
+
 test('an unfit node is shown with its reason', async t => {
   const page = await open(t, 'guest')
   const cluster = await api('brokerd/cluster')

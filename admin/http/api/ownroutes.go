@@ -67,6 +67,10 @@ var ownRoutes = []route{
 	{"POST", "brokerd/queues/:vhost/:name/preview-convert", administrator, previewConversion, "the effects of convert, with the same body", false},
 	{"POST", "brokerd/definitions/preview", administrator, previewDefinitions, "the effects of importing the body; ?vhost=", false},
 
+	{"GET", "brokerd/trial", monitoring, getTrial, "the trial on RabbitMQ's traffic, with its verdict", false},
+	{"POST", "brokerd/trial/start", administrator, startTrial, `starts a trial: the body of a migration's plan, with {"seconds": 3600, "node_urls": [], "dry_run": false}`, false},
+	{"POST", "brokerd/trial/stop", administrator, stopTrial, `ends it early: {"force": false}`, false},
+	{"POST", "brokerd/trial/clear", administrator, clearTrial, "deletes its virtual hosts with all copies", false},
 	{"GET", "brokerd/migration", monitoring, getMigration, "the migration from RabbitMQ: what is left, what has moved, who is connected; ?max_queues=", false},
 	{"POST", "brokerd/migration/plan", administrator, planMigration, `what a start would do: {"from": "http://USER:PASSWORD@HOST:15672", "vhosts": [], "quorum": "", "amqp": [], "ca": "", "prefetch": 256}`, false},
 	{"POST", "brokerd/migration/start", administrator, startMigration, "imports the definitions and starts to move messages; the same body", false},

@@ -18,7 +18,7 @@ import (
 )
 
 var MigrateCommand = noun("migrate", "migration", "Move from a running RabbitMQ, one application at a time",
-	migratePlan, migrateStart, migrateStatus, migrateFinish, migrateAbort, migrateBack)
+	migrateTrial, migratePlan, migrateStart, migrateStatus, migrateFinish, migrateAbort, migrateBack)
 
 const (
 	// maxAuthorities bounds the file of --from-ca in bytes.

@@ -53,6 +53,8 @@ function place(f: Finding): [string, string] | undefined {
       return [to(['losses'], { vhost: f.vhost }), 'See what was lost']
     case 'lost_messages':
       return [to(['losses'], { vhost: f.vhost }), 'Restore or accept the loss']
+    case 'trial':
+      return ['#/migration', 'Open the trial']
     case 'migration':
       return ['#/migration', 'Open the migration']
     case 'standby':

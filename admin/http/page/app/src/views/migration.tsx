@@ -5,6 +5,7 @@ import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
 import { Badge, Card, Check, Dialog, Name, Notice, Table, Tile, useFields, Wait } from '../ui'
+import { TrialView } from './trial'
 
 interface Queue {
   vhost: string
@@ -48,6 +49,7 @@ export function MigrationView() {
   return (
     <>
       <h1>Migration</h1>
+      <TrialView />
       <Wait of={result}>
         {m => m.phase !== 'none' ? <Status of={m} /> : (
           <Notice>There is no migration. To move from a running RabbitMQ, begin with <code>brokerctl migrate plan --from URL</code>.</Notice>

@@ -1,0 +1,134 @@
+package trial
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// vhostRules is all that an empty vhost has.
+type vhostRules struct {
+	VHost            meta.VHost
+	Permissions      []*meta.Permission
+	TopicPermissions []*meta.TopicPermission
+	Policies         []*meta.Policy
+	Parameters       []*meta.Parameter
+}
+
+func rulesOf(s *meta.State, vhosts []string) (list []vhostRules) {
+	for _, name := range vhosts {
+		if v := s.VHost(name); v != nil {
+			list = append(list, vhostRules{*v, slices.Collect(s.PermissionsIn(name)), slices.Collect(s.TopicPermissionsIn(name)),
+				slices.Collect(s.PoliciesIn(name)), slices.Collect(s.ParametersIn(name))})
+		}
+	}
+	return list
+}
+
+// commands returns what gives a new vhost the rules, but for those of deleted users.
+func (v *vhostRules) commands(s *meta.State) (list []meta.Command) {
+	for _, p := range v.Permissions {
+		if s.User(p.User) != nil {
+			list = append(list, meta.SetPermission{Permission: *p})
+		}
+	}
+	for _, p := range v.TopicPermissions {
+		if s.User(p.User) != nil {
+			list = append(list, meta.SetTopicPermission{TopicPermission: *p})
+		}
+	}
+	for _, p := range v.Policies {
+		list = append(list, meta.PutPolicy{Policy: *p})
+	}
+	for _, p := range v.Parameters {
+		list = append(list, meta.PutParameter{Parameter: *p})
+	}
+	return list
+}
+
+func (r *record) noteImported(s *meta.State) {
+	r.Imported = make(map[string]meta.VHost)
+	for _, name := range r.Source.VHosts {
+		if v := s.VHost(name); v != nil {
+			r.Imported[name] = *v
+		}
+	}
+}
+
+// owns reports whether a vhost is the trial's, and not a later one of the same name.
+func (r *record) owns(v *meta.VHost) bool {
+	if v == nil || !slices.Contains(r.Source.VHosts, v.Name) {
+		return false
+	}
+	imported, ok := r.Imported[v.Name]
+	return r.Imported == nil || (ok && imported.ID == v.ID)
+}
+
+// Clear deletes the trial's vhosts, and then its record. Copies can be anywhere in them: in queues,
+// delayed exchanges, deduplication keys and undo. Clear can be repeated after any failure.
+func (s *Service) Clear(ctx context.Context) error {
+	if recordIn(s.broker.State()).Phase == 0 {
+		return nil
+	}
+	var decided record
+	err := s.change(ctx, func(r *record, state *meta.State) error {
+		if r.active() {
+			return errors.New("the trial has not ended: run brokerctl migrate trial stop first")
+		}
+		for v := range state.VHosts() {
+			if !r.owns(v) || slices.Contains(r.Clearing, v.Name) {
+				continue
+			}
+			if v.Protected && !r.Imported[v.Name].Protected {
+				return fmt.Errorf("vhost '%s' has been protected from deletion since the import", v.Name)
+			}
+			r.Clearing = append(r.Clearing, v.Name)
+		}
+		decided = *r
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, vhost := range decided.Clearing {
+		if err := s.clearVHost(ctx, &decided, vhost); err != nil {
+			return fmt.Errorf("vhost '%s': %w", vhost, err)
+		}
+	}
+	return s.change(ctx, func(r *record, _ *meta.State) error {
+		if r.Source.ID == decided.Source.ID {
+			*r = record{}
+		}
+		return nil
+	})
+}
+
+func (s *Service) clearVHost(ctx context.Context, r *record, name string) error {
+	admin := s.broker.Admin()
+	if v := s.broker.State().VHost(name); r.owns(v) {
+		unprotected := *v
+		unprotected.Protected = false
+		if _, err := admin.PutVHost(ctx, unprotected); err != nil {
+			return err
+		}
+		if err := admin.DeleteVHost(ctx, name); err != nil {
+			return err
+		}
+	}
+	i := slices.IndexFunc(r.Before, func(v vhostRules) bool { return v.VHost.Name == name })
+	if i < 0 {
+		return nil
+	}
+	if _, err := admin.PutVHost(ctx, r.Before[i].VHost); err != nil {
+		return err
+	}
+	for _, command := range r.Before[i].commands(s.broker.State()) {
+		if _, err := s.broker.Cluster().Propose(ctx, command); err != nil {
+			return err
+		}
+	}
+	return nil
+}
