@@ -65,7 +65,7 @@ const columnsWith = (losses: Loss[], migration?: Migration): Column<Queue & { di
   { title: 'Name', field: 'name', show: q => <RowLink href={to(['queues', q.vhost, q.name])} name={q.name} /> },
   { title: 'Virtual host', field: 'vhost', show: q => <Name>{q.vhost}</Name> },
   { title: 'Type', field: 'type', show: q => q.type },
-  { title: 'State', field: 'state', more: ['diagnosis'], show: q => q.diagnosis && <QueueState of={q.diagnosis} losses={losses} /> },
+  { title: 'State', field: 'state', more: ['diagnosis'], show: q => (q.diagnosis ? <QueueState of={q.diagnosis} losses={losses} /> : q.state) },
   { title: 'Node', field: 'node', show: q => <ShortNode name={q.node} /> },
   { title: 'Features', field: 'arguments', more: ['effective_policy_definition', 'policy', 'operator_policy'], fixed: true, show: q => <Traits of={q} /> },
   { title: 'Ready', field: 'messages_ready', number: true, show: q => <>{count(q.messages_ready)}<AtRabbitMQ of={migration} queue={q} /></> },
