@@ -18,7 +18,7 @@ var handleMessages = []string{
 	"parameters set", "parameters delete", "shovels set", "shovels enable", "shovels delete",
 	"federation set", "federation enable", "federation delete", "definitions import", "definitions apply",
 	"backup restore", "undo restore", "undo erase", "migrate start", "migrate finish", "migrate abort", "migrate back",
-	"cluster join", "cluster leave", "cluster remove", "cluster rebalance", "nodes drain", "nodes reset", "migrate trial clear",
+	"cluster join", "cluster leave", "cluster remove", "cluster rebalance", "nodes drain", "nodes reset", "migrate trial", "migrate trial clear",
 	"standby follow", "standby promote", "standby switchover", "standby rescue", "standby hand-back", "standby detach",
 
 	"delete_queue", "purge_queue", "delete_super_stream", "delete_vhost", "delete_shovel", "import_definitions",
