@@ -244,6 +244,7 @@ test('a deleted stream and a deleted delaying exchange come back', async () => {
 
   await brokerctl('undo default 1h --vhost shop') // no policy turns undo on for an exchange
   await api('PUT', 'exchanges/shop/later', { type: 'x-delayed-message', durable: true, arguments: { 'x-delayed-type': 'fanout' } })
+  await api('POST', 'bindings/shop/e/later/q/clicks', {}) // a message without a route would stay kept
   await api('POST', 'exchanges/shop/later/publish', message('', 'a', { 'x-delay': 86_400_000 }))
   await visit('exchanges')
   await shows(row('later').locator('[data-label=Delayed]', { hasText: '1' }))
