@@ -48,6 +48,7 @@ type vhostInfo struct {
 	Name, Description string
 	Tags              []string
 	Tracing           bool
+	DefaultQueueType  string `json:"default_queue_type"`
 }
 
 func nodeAt(ctx context.Context, api migrate.API) (string, error) {
@@ -191,12 +192,14 @@ func readVHost(ctx context.Context, api migrate.API, name string) (*vhostInfo, e
 	return v, err
 }
 
-// set switches tracing, and checks the result. RabbitMQ erases the description and the tags unless
-// the request repeats them.
+// set switches tracing, and checks the result. RabbitMQ resets the description, the tags and the
+// default queue type unless the request repeats them.
 func (v *vhostInfo) set(ctx context.Context, api migrate.API, on bool) error {
-	err := api.Update(ctx, "vhosts/"+url.PathEscape(v.Name),
-		map[string]any{"tracing": on, "description": v.Description, "tags": strings.Join(v.Tags, ",")})
-	if err != nil {
+	body := map[string]any{"tracing": on, "description": v.Description, "tags": strings.Join(v.Tags, ",")}
+	if v.DefaultQueueType != "" && v.DefaultQueueType != "undefined" {
+		body["default_queue_type"] = v.DefaultQueueType
+	}
+	if err := api.Update(ctx, "vhosts/"+url.PathEscape(v.Name), body); err != nil {
 		return err
 	}
 	after, err := readVHost(ctx, api, v.Name)

@@ -49,9 +49,10 @@ func (n *rabbitNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		var body struct {
 			Description, Tags string
 			Tracing           bool
+			Type              string `json:"default_queue_type"`
 		}
 		_ = json.NewDecoder(r.Body).Decode(&body) // the tests check the result
-		n.vhost = vhostInfo{"/", body.Description, strings.Split(body.Tags, ","), body.Tracing}
+		n.vhost = vhostInfo{"/", body.Description, strings.Split(body.Tags, ","), body.Tracing, body.Type}
 		if n.mute {
 			w.WriteHeader(http.StatusGatewayTimeout)
 		}
@@ -78,7 +79,7 @@ func (r *rig) serve(h http.Handler) string {
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t}
 	for name, n := range map[string]*rabbitNode{"a": &r.a, "b": &r.b} {
-		n.name, n.vhost = name, vhostInfo{"/", "the shop", []string{"eu", "live"}, false}
+		n.name, n.vhost = name, vhostInfo{"/", "the shop", []string{"eu", "live"}, false, "quorum"}
 		n.url = r.serve(n)
 		r.stored = append(r.stored, traceSwitch{name, n.url, "/", foundOff})
 	}
@@ -101,7 +102,7 @@ func (r *rig) wantTracing(a, b bool) {
 	for n, want := range map[*rabbitNode]bool{&r.a: a, &r.b: b} {
 		var v vhostInfo
 		n.with(func() { v = n.vhost })
-		if v.Tracing != want || v.Description != "the shop" || !slices.Equal(v.Tags, []string{"eu", "live"}) {
+		if v.Tracing != want || v.Description != "the shop" || v.DefaultQueueType != "quorum" || !slices.Equal(v.Tags, []string{"eu", "live"}) {
 			r.t.Errorf("node %s has %+v, want tracing %t and the rest unchanged", n.name, v, want)
 		}
 	}

@@ -256,6 +256,10 @@ func TestMigrationTrialGuards(t *testing.T) {
 			for _, kind := range []string{"classic", "quorum", "stream"} {
 				old.declare(kind, amqp.Table{"x-queue-type": kind})
 			}
+			if version == testrabbit.V4 { // a request that switches tracing must not reset these
+				tr.old.API(t, "PUT", "vhosts/%2F", `{"description": "the shop", "tags": "eu,live", "default_queue_type": "quorum"}`, nil)
+				tr.old.API(t, "POST", "vhosts/%2F/deletion/protection", `{}`, nil)
+			}
 			before, start := tr.definitions(), []string{"trial", "--from", tr.from, "--yes", "--detach"}
 			tr.old.API(t, "PUT", "policies/%2F/all", `{"pattern": "", "definition": {"alternate-exchange": "amq.fanout"}}`, nil)
 			tr.refuses("would send copies to 'amq.fanout'", start...)
@@ -277,12 +281,16 @@ func TestMigrationTrialGuards(t *testing.T) {
 
 			// All nodes are killed. The time runs out, and two return.
 			tr.until("the alarm is over", func() bool { return tr.old.Call("GET", "health/checks/alarms", nil, nil) == nil })
-			tr.run(slices.Concat([]string{"migrate"}, start, []string{"--for", "20s"})...)
+			tr.run(slices.Concat([]string{"migrate"}, start, []string{"--for", "1m"})...)
+			due := time.Now().Add(time.Minute)
 			tr.awaitTraced(1)
 			for _, n := range tr.nodes {
 				n.kill()
 			}
-			time.Sleep(20 * time.Second)
+			if tr.traced() != 1 {
+				t.Fatal("the trial has ended before the kills")
+			}
+			time.Sleep(time.Until(due))
 			tr.nodes[1].launch()
 			tr.nodes[2].start()
 			tr.nodes[1].awaitUp()
