@@ -45,6 +45,8 @@ type Entry struct {
 	// These are set for their kinds.
 	Policy    *meta.Policy
 	Parameter *meta.Parameter
+	// Replaces is the value of the other broker's parameter, if it has one.
+	Replaces []byte
 
 	item item
 }
@@ -70,6 +72,9 @@ func (d *Definitions) Entries(other *Definitions) (list []Entry) {
 				e.Policy = &i.Policy
 			case *parameter:
 				e.Parameter = &i.Parameter
+				if old, ok := existing[i.id()].(*parameter); ok {
+					e.Replaces = old.Value
+				}
 			}
 			list = append(list, e)
 		}

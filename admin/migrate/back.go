@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
@@ -47,7 +48,7 @@ func (s *Service) Back(ctx context.Context, r *adminv1.MigrateBackRequest) (*adm
 	if i := slices.IndexFunc(p.Differences, (*adminv1.MigrationDifference).GetHeld); i >= 0 {
 		d := p.Differences[i]
 		return nil, fmt.Errorf("nothing was changed, because RabbitMQ may discard messages of queue %s: %s; "+
-			"migrate back --dry-run lists all differences, and --accept-differences accepts them", name{d.GetVhost(), d.GetName()}, d.GetText())
+			"migrate back --dry-run lists all differences, and migrate back --accept-differences accepts them", name{d.GetVhost(), d.GetName()}, d.GetText())
 	}
 	known, err := s.furnish(ctx, p, api, before.Login)
 	if err == nil {
@@ -129,6 +130,11 @@ func (s *Service) furnish(ctx context.Context, p *backPlan, api *management, inU
 	r.mirror(ctx)
 	for _, id := range slices.Sorted(maps.Keys(r.failures)) {
 		p.leaveOut("%s", text(r.failures[id].text))
+	}
+	if len(r.failures) > 0 && len(p.shovels) > 0 { // their messages might be unroutable there
+		p.shovels = nil
+		p.Notes = slices.DeleteFunc(p.Notes, func(note string) bool { return strings.HasSuffix(note, movesBack) })
+		p.leaveOut("the shovels keep running here, because RabbitMQ has refused a part of the topology: remove the cause, and repeat the command")
 	}
 	return r.seen, ctx.Err()
 }

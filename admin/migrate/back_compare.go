@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -16,7 +17,7 @@ import (
 // policies beside its own.
 func (p *backPlan) compareBack(policiesHere func(vhost string) *policy.Set) {
 	for _, vhost := range p.spec.VHosts {
-		local, remote := policiesHere(vhost), p.foresee(vhost)
+		local, remote := policiesHere(vhost), p.foresee(vhost, p.rules)
 		for q := range p.state.QueuesIn(vhost) {
 			if q.Lasts(meta.ThroughExport) && !isOwn(q.Name) {
 				o := object{name: name{vhost, q.Name}}
@@ -30,11 +31,44 @@ func (p *backPlan) compareBack(policiesHere func(vhost string) *policy.Set) {
 				p.differ(o, policy.InForceOf(stored(x.Arguments), local.For(x.Name, policy.Exchange)), remote(o, policy.Exchange, p.exchangeThere(x)))
 			}
 		}
+		p.compareBacklogs(vhost)
 	}
 }
 
-// foresee returns a function for the settings that RabbitMQ will apply in a vhost.
-func (p *backPlan) foresee(vhost string) func(o object, kind string, args wire.Table) policy.InForce {
+// compareBacklogs reports the queues whose messages at RabbitMQ the plan's policies may discard. A policy
+// that is replaced can uncover another, until a later one arrives.
+func (p *backPlan) compareBacklogs(vhost string) {
+	var exposed []name
+	for n, q := range p.there.queues {
+		empty := q.counted && !q.hearsay && q.messages == 0
+		if n.VHost == vhost && !isOwn(n.Name) && (!empty || p.state.Queue(vhost, n.Name) == nil) {
+			exposed = append(exposed, n)
+		}
+	}
+	slices.SortFunc(exposed, func(a, b name) int { return strings.Compare(a.Name, b.Name) })
+	now := p.foresee(vhost, nil)
+	for i, e := range p.rules {
+		replaces := e.Policy != nil && e.Policy.VHost == vhost && e.Action == definitions.Update
+		if !replaces && i < len(p.rules)-1 {
+			continue
+		}
+		then := p.foresee(vhost, p.rules[:i+1])
+		exposed = slices.DeleteFunc(exposed, func(n name) bool {
+			o, q := object{name: n}, p.there.queues[n]
+			after := then(o, q.kind, q.Arguments)
+			keys := after.Harsher(now(o, q.kind, q.Arguments))
+			var says []string
+			for _, key := range keys {
+				says = append(says, fmt.Sprintf("a policy of this cluster changes its %s at RabbitMQ to %s", key, show(after, key)))
+			}
+			p.report(o, says, keys)
+			return len(keys) > 0
+		})
+	}
+}
+
+// foresee returns a function for the settings that RabbitMQ will apply in a vhost once it has rules.
+func (p *backPlan) foresee(vhost string, rules []definitions.Entry) func(o object, kind string, args wire.Table) policy.InForce {
 	book := &p.there.rules
 	layers := [2]map[string]*meta.Policy{{}, {}}
 	put := func(rule *meta.Policy) {
@@ -47,7 +81,7 @@ func (p *backPlan) foresee(vhost string) func(o object, kind string, args wire.T
 			put(rule)
 		}
 	}
-	for _, e := range p.rules {
+	for _, e := range rules {
 		put(e.Policy)
 	}
 	all := slices.AppendSeq(slices.Collect(maps.Values(layers[ordinary])), maps.Values(layers[operator]))
@@ -103,15 +137,19 @@ func agree(a, b wire.Table, compared func(name string) bool) bool {
 	return show(a) == show(b)
 }
 
-// differ adds the difference of an object, if it has one. A possible loss needs the operator's consent.
+// differ adds the difference of an object, if it has one.
 func (p *backPlan) differ(o object, local, remote policy.InForce) {
-	says := contrast(local, remote)
+	p.report(o, contrast(local, remote), remote.Harsher(local))
+}
+
+// report adds a difference unless says is empty. keys may discard messages, which needs the operator's consent.
+func (p *backPlan) report(o object, says, keys []string) {
 	if len(says) == 0 {
 		return
 	}
 	d := &adminv1.MigrationDifference{Vhost: text(o.VHost), Kind: o.noun(), Name: text(o.Name), Text: text(strings.Join(says, "; "))}
 	p.Differences = append(p.Differences, d)
-	if keys := remote.Harsher(local); len(keys) > 0 {
+	if len(keys) > 0 {
 		d.Loss = "RabbitMQ may discard messages because of " + strings.Join(keys, " and ")
 		if p.spec.accepts {
 			p.spec.accept([]*adminv1.MigrationDifference{d})

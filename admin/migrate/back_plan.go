@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -73,6 +74,8 @@ func (s *Service) planBack(ctx context.Context, sp, before *spec, api *managemen
 			p.Definitions[string(e.Kind)]++
 		}
 	}
+	// A policy discards messages as soon as it applies, so those that displace it go first.
+	slices.SortStableFunc(p.rules, func(a, b definitions.Entry) int { return cmp.Compare(precedence(b), precedence(a)) })
 	p.reviewContents()
 	p.reviewBindings()
 	p.reviewProtocols()
@@ -89,6 +92,13 @@ func (s *Service) planBack(ctx context.Context, sp, before *spec, api *managemen
 	p.Source = r.describe()
 	p.Source.Phase, p.Source.Obstacles = 0, nil
 	return p, nil
+}
+
+func precedence(e definitions.Entry) int64 {
+	if e.Policy == nil {
+		return math.MaxInt64
+	}
+	return int64(e.Policy.Priority)
 }
 
 // target describes a surveyed RabbitMQ to the translation.
@@ -145,8 +155,10 @@ func (s *Service) schedule(p *backPlan, e definitions.Entry) bool {
 	case e.Kind == definitions.Queues, e.Kind == definitions.Exchanges, e.Kind == definitions.Bindings: // see furnish
 	case e.Action == definitions.Unchanged:
 	case e.Kind == definitions.VHosts:
-		if _, inUse := p.target.TypesThere[e.Name]; !inUse {
+		if _, inUse := p.target.TypesThere[e.Name]; !exists {
 			p.vhosts = append(p.vhosts, e)
+		} else if !inUse { // only once it is certain that RabbitMQ is not this cluster
+			p.rules = append(p.rules, e)
 		}
 	case e.Kind == definitions.Users && exists && (e.NoPassword || e.Name == p.spec.Login.User):
 		p.note("%s keeps the password and tags that it has at RabbitMQ", e.Object)
@@ -173,7 +185,7 @@ func (s *Service) successor(p *backPlan, e definitions.Entry) (definitions.Entry
 	if slices.ContainsFunc(p.here.parked, func(n name) bool { return n.VHost == stored.VHost }) {
 		return e, errors.New("a link of its vhost has parked messages")
 	}
-	value, err := shovel.Successor(s.dialer, stored, e.Parameter.Value, p.spec.VHosts)
+	value, err := shovel.Successor(s.dialer, stored, e.Parameter.Value, e.Replaces, p.spec.VHosts)
 	return e.WithValue(value), err
 }
 

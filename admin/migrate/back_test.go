@@ -8,6 +8,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/frontend/shovel"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 )
@@ -42,6 +44,59 @@ func TestWayBackNeedsConsentToALoss(t *testing.T) {
 		}
 		if !slices.Equal(held, want) || !strings.Contains(strings.Join(p.GetLeftOut(), ""), "declaration that was made here: queue 'changed'") {
 			t.Errorf("held %q, want %q; left out %q", held, want, p.GetLeftOut())
+		}
+	}
+}
+
+func TestWayBackSparesRabbitsBacklog(t *testing.T) {
+	t.Parallel()
+	s := newService(t)
+	testmust.Succeed(t, s.putPolicies(t.Context(), []*meta.Policy{
+		{VHost: "/", Name: "all", Pattern: "^(theirs|kept)", Definition: []byte(`{"max-length":1}`)},
+		{VHost: "/", Name: "keep", Pattern: "^(kept|uncovered)", Priority: 5, Definition: []byte(`{"dead-letter-exchange":"dead"}`)},
+		{VHost: "/", Name: "narrowed", Pattern: "^none", Priority: 9, Definition: []byte(`{"dead-letter-exchange":"dead"}`)}}))
+	api := rabbit3(t, map[string][]string{
+		"policies": {`"name":"narrowed","pattern":"^uncovered","priority":9,"definition":{"dead-letter-exchange":"dead"}`,
+			`"name":"old","pattern":"^uncovered","definition":{"message-ttl":5}`},
+		"queues": {`"name":"theirs"`, `"name":"kept"`, `"name":"uncovered","policy":"narrowed"`}})
+	p, err := s.planBack(t.Context(), &spec{From: api.base, Phase: aborting, Back: true}, new(spec), api)
+	testmust.Succeed(t, err)
+	var held, order []string
+	for _, d := range p.Differences {
+		if d.GetHeld() {
+			held = append(held, d.GetName())
+		}
+	}
+	if want := []string{"uncovered", "theirs"}; !slices.Equal(held, want) {
+		t.Errorf("held %q, want %q", held, want)
+	}
+	for _, e := range p.rules {
+		if e.Policy != nil {
+			order = append(order, e.Policy.Name)
+		}
+	}
+	if want := []string{"narrowed", "keep", "all"}; !slices.Equal(order, want) {
+		t.Errorf("RabbitMQ gets %q, want %q", order, want)
+	}
+}
+
+func TestShovelIsNotHandedOverWithAGap(t *testing.T) {
+	t.Parallel()
+	dialer := &link.Dialer{Broker: newService(t).broker}
+	for _, c := range []struct {
+		more, replaced string
+		moves          bool
+	}{
+		{"", "", true},
+		{"", `{"src-queue":"in"}`, true},
+		{"", `{"src-exchange":"amq.topic"}`, false},
+		{`,"src-consumer-args":{"x-stream-offset":"first"}`, "", false},
+	} {
+		p := &meta.Parameter{VHost: "/", Component: shovel.Component, Name: "s",
+			Value: []byte(`{"src-uri":"amqp:///%2F","src-queue":"in","dest-uri":"amqp:///%2F","dest-queue":"out"` + c.more + "}")}
+		p.Author.Administrator = true
+		if _, err := shovel.Successor(dialer, p, p.Value, []byte(c.replaced), []string{"/"}); (err == nil) != c.moves {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

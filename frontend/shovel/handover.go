@@ -6,14 +6,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
 // Successor returns the definition with which another broker continues the shovel p without a gap, or
 // why it cannot. That broker gets the queues of vhosts with their messages. value is what it takes of
-// p's definition.
-func Successor(dialer *link.Dialer, p *meta.Parameter, value []byte, vhosts []string) ([]byte, error) {
+// p's definition, and replaced its own shovel of that name, if any.
+func Successor(dialer *link.Dialer, p *meta.Parameter, value, replaced []byte, vhosts []string) ([]byte, error) {
 	d, err := parse(p.Value, false)
 	if err != nil {
 		return nil, err
@@ -21,6 +22,10 @@ func Successor(dialer *link.Dialer, p *meta.Parameter, value []byte, vhosts []st
 	from, to := &d.source, &d.destination
 	staysHere := func(u link.URI) bool { return u.Local() && !slices.Contains(vhosts, dialer.VHostOf(u)) }
 	switch {
+	case tapsExchange(replaced):
+		return nil, errors.New("the shovel of that name there would lose its backlog if it were replaced")
+	case d.readsStream(dialer):
+		return nil, errors.New("its position in its stream does not move")
 	case IsStatic(p):
 		return nil, errors.New("it comes from the configuration of a node")
 	case !p.Author.Administrator:
@@ -52,4 +57,20 @@ func Successor(dialer *link.Dialer, p *meta.Parameter, value []byte, vhosts []st
 	delete(keys, "src-exchange-key")
 	keys["src-queue"], _ = json.Marshal(buffer) // a string always encodes
 	return json.Marshal(keys)
+}
+
+// tapsExchange reports whether another broker's definition has an exchange as its source.
+func tapsExchange(value []byte) bool {
+	var keys map[string]json.RawMessage
+	return json.Unmarshal(value, &keys) == nil && keys["src-exchange"] != nil
+}
+
+// readsStream reports whether the source is known to be a stream.
+func (d *definition) readsStream(dialer *link.Dialer) bool {
+	if u := d.source.uris[0]; u.Local() {
+		if q := dialer.Broker.State().Queue(dialer.VHostOf(u), d.source.Queue); q != nil && q.IsStream() {
+			return true
+		}
+	}
+	return slices.ContainsFunc(d.consumerArguments, func(f wire.Field) bool { return f.Name == "x-stream-offset" })
 }
