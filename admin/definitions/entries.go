@@ -41,6 +41,8 @@ type Entry struct {
 	Action Action
 	// NoPassword marks a user whose password has not survived a translation.
 	NoPassword bool
+	// PasswordThere says that the other broker has the user with a password.
+	PasswordThere bool
 
 	// These are set for their kinds.
 	Policy    *meta.Policy
@@ -67,7 +69,8 @@ func (d *Definitions) Entries(other *Definitions) (list []Entry) {
 			}
 			switch i := i.(type) {
 			case *user:
-				e.NoPassword = i.withheld
+				old, ok := existing[i.id()].(*user)
+				e.NoPassword, e.PasswordThere = i.withheld, ok && len(old.PasswordHash) > 0
 			case *policy:
 				e.Policy = &i.Policy
 			case *parameter:

@@ -141,6 +141,9 @@ func (p *backPlan) lack(object, feature, outcome string) {
 // schedule decides whether and when RabbitMQ gets an entry, and reports whether it has it in the end.
 func (s *Service) schedule(p *backPlan, e definitions.Entry) bool {
 	exists := e.Action != definitions.Create
+	if e.NoPassword && !e.PasswordThere {
+		p.lack(e.Object, "a password that is hashed with argon2id", policy.LeftOut+", so set it again at RabbitMQ")
+	}
 	switch {
 	case e.Kind == definitions.GlobalParameters && slices.Contains(clusterParameters, e.Name):
 		return false
@@ -166,8 +169,6 @@ func (s *Service) schedule(p *backPlan, e definitions.Entry) bool {
 		p.rules = append(p.rules, e)
 		if exists {
 			p.note("%s differs at RabbitMQ, and is replaced there", e.Object)
-		} else if e.NoPassword {
-			p.lack(e.Object, "a password that is hashed with argon2id", policy.LeftOut+", so set it again at RabbitMQ")
 		}
 	}
 	return true

@@ -146,3 +146,11 @@ func TestCopyKeepsItsBlindKeys(t *testing.T) {
 		t.Error("a message without headers passes for a copy")
 	}
 }
+
+func TestVerdictNamesAnAlarmHere(t *testing.T) {
+	r := record{Findings: findings{Shortfall: 7, PeakRate: 100}}
+	r.Findings.noteAlarms(map[string][]string{"a": {"disk"}})
+	if v := r.describe(); v.GetCounts().GetMissed() != 7 || !strings.Contains(v.GetNotCovered()[0], "disk alarm") {
+		t.Errorf("the verdict is %v", v)
+	}
+}

@@ -78,12 +78,22 @@ func (f *findings) noteUsage(now *adminv1.TendTrialResponse) {
 	f.Nodes[now.GetNode()] = u
 }
 
+// noteAlarms takes the resources that are short here, by node.
+func (f *findings) noteAlarms(alarms map[string][]string) {
+	for _, resources := range alarms {
+		for _, resource := range resources {
+			f.gap("copies that could not be replayed during a %s alarm of this cluster", resource)
+		}
+	}
+}
+
 // keepTending drains and measures all nodes, and saves the findings.
 func (r *run) keepTending(ctx context.Context) error {
 	for ; ctx.Err() == nil; tasks.Sleep(ctx, pause) {
 		for _, node := range r.tendAll(ctx) {
 			r.tally.edit(func(f *findings) { f.noteUsage(node) })
 		}
+		r.tally.edit(func(f *findings) { f.noteAlarms(r.broker.Cluster().Alarms()) })
 		if err := r.save(ctx, func(*record) {}); err == errSuperseded { // the next round repeats any other failure
 			return err
 		}

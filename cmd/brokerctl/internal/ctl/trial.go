@@ -116,7 +116,7 @@ func (c *Call) awaitVerdict(t *adminv1.Trial, left time.Duration, interrupted <-
 		}
 		if err != nil && !away {
 			bar.clear()
-			c.WarnAll(append([]string{fmt.Sprintf("%v; if no node returns, switch tracing off by hand", err)}, t.GetTracing()...))
+			c.WarnAll(append([]string{fmt.Sprintf("%v; if no node returns, put RabbitMQ back by hand", err)}, trialLeftovers(t)...))
 		}
 		t, away = cmp.Or(now, t), err != nil
 		bar.at(uint64(min(time.Since(begin), left).Seconds()), uint64(left.Seconds()))

@@ -96,6 +96,9 @@ func (c *Call) showTrial(w io.Writer, t *adminv1.Trial) error {
 	}
 	p.list("RabbitMQ may NOT be as it was. Run there", trialLeftovers(t))
 	p.line("Verdict: %s.", trialResults[t.GetResult()])
+	if n := t.GetCounts(); n.GetMissed() > 0 {
+		p.line("It says nothing about the missed messages: about %d, against %d that were replayed.", n.GetMissed(), n.GetReplayed())
+	}
 	p.line("brokerctl migrate trial clear deletes the copies.")
 	return p.print(w)
 }
