@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/admin/migrate"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 

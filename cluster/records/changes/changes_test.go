@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func TestLogIsBoundedAndFair(t *testing.T) {
