@@ -74,19 +74,13 @@ func (s *Service) Kind() link.Kind {
 
 // Plan reports what Start would do.
 func (s *Service) Plan(ctx context.Context, o *adminv1.MigrationOptions) (*adminv1.MigrationPlan, error) {
-	sp, err := parseOptions(o)
+	i, err := s.PlanImport(ctx, o, "")
 	if err != nil {
 		return nil, err
 	}
-	api := sp.management()
-	defer api.close()
-	p, err := s.plan(ctx, sp, api)
-	if err != nil {
-		return nil, err
-	}
-	p.note("start adds the administrator '%s' to RabbitMQ until the migration ends, and moves messages over %s",
-		s.idAfter(specIn(s.broker.State())), sp.addresses())
-	return p.MigrationPlan, nil
+	i.plan.note("start adds the administrator '%s' to RabbitMQ until the migration ends, and moves messages over %s",
+		s.idAfter(specIn(s.broker.State())), i.plan.spec.addresses())
+	return i.Plan, nil
 }
 
 // Start imports the definitions and starts the job. It can be repeated after any failure.
