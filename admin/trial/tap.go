@@ -122,7 +122,7 @@ func (t *tap) pump(ctx context.Context, source link.Source, sink link.Sink) erro
 			if err != nil {
 				return err
 			}
-			if last && backlog == 0 { // somebody else's tracing may go on
+			if last && backlog == 0 { // an operator's own tracing may go on
 				return t.finish(ctx, source, sink, batch)
 			}
 		}

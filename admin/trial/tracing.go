@@ -27,10 +27,10 @@ type switchState string
 
 const (
 	foundOff  switchState = "off"       // the trial is yet to switch it on
-	foundOn   switchState = "found on"  // it is somebody else's, and stays as it is
+	foundOn   switchState = "found on"  // an operator has switched it on, so it stays as it is
 	requested switchState = "requested" // stored before the request, which may or may not have worked
 	turnedOn  switchState = "on"
-	// released was switched off by somebody else or by a restart. It stays off, because an operator
+	// released was switched off by an operator or by a restart. It stays off, because the operator
 	// may have done that to protect RabbitMQ.
 	released switchState = "released"
 )

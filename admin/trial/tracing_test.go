@@ -118,7 +118,7 @@ func TestTracingIsPutBackAfterAKill(t *testing.T) {
 	r.wantTracing(true, true)
 	r.b.with(func() { r.b.mute = false })
 	next := r.resume()
-	testmust.Succeed(t, next.observe(t.Context())) // must not take its own tracing for somebody else's
+	testmust.Succeed(t, next.observe(t.Context())) // must not take its own tracing for an operator's
 	testmust.Succeed(t, next.putBack(t.Context()))
 	r.wantTracing(false, false)
 }

@@ -143,7 +143,7 @@ func TestMigrationTrial(t *testing.T) {
 	}
 	tr.old.API(t, "PUT", "policies/%2F/all", `{"pattern": "", "apply-to": "queues",
 		"definition": {"dead-letter-exchange": "amq.topic", "dead-letter-routing-key": "dead"}}`, nil)
-	tr.rabbits[1].API(t, "PUT", "vhosts/shop", `{"tracing": true}`, nil) // somebody else's
+	tr.rabbits[1].API(t, "PUT", "vhosts/shop", `{"tracing": true}`, nil) // an operator's own tracing
 	tr.runUntouched(old)
 	tr.run("migrate", "trial", "clear", "--yes")
 	tr.runWithFaults(old)
@@ -290,7 +290,7 @@ func TestMigrationTrialGuards(t *testing.T) {
 			if tr.traced() != 1 {
 				t.Fatal("the trial has ended before the kills")
 			}
-			time.Sleep(time.Until(due))
+			time.Sleep(time.Until(due)) // the deadline must pass while no node runs
 			tr.nodes[1].launch()
 			tr.nodes[2].start()
 			tr.nodes[1].awaitUp()
