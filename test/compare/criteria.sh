@@ -4,6 +4,7 @@
 #
 #   test/compare/criteria.sh [RUNS [SECONDS]]     default: 3 runs of 5 seconds
 . "$(dirname "$0")/common.sh"
+. test/compare/figures.sh
 runs=${1:-3} seconds=${2:-5} port=${BROKERD_PORT:-16672} missed=0
 build
 go build -o "$work/" ./test/compare/relay
@@ -17,53 +18,56 @@ restart() {
 
 load() { perf "$port" "$@" --output json --broker-pid "${pids[-1]}" >"$work/report"; }
 
-# measure OBJECT FIELD FLAG...: sets figure to the median of the runs.
+# measure ROW FLAG...: adds the results of the runs to files in $work.
 measure() {
+	local out=$work/$1.brokerd
 	for _ in $(seq "$runs"); do
-		load "${@:3}" --duration "$seconds"
-		value "$1" "$2"
-	done >"$work/figures"
-	figure=$(median <"$work/figures")
+		load "${@:2}" --duration "$seconds"
+		value broker cpu_cores >>"$out.cores"
+		value latency p99_us >>"$out.p99"
+		value received rate_avg >>"$out.received"
+		value confirmed rate_avg >>"$out.confirmed"
+	done
 }
 
-# judge TITLE DIVISOR "at least"|under|exactly TARGET: the row for figure.
+# judge TITLE ROW WHAT DIVISOR "at least"|under|exactly TARGET: the row for a figure.
 judge() {
 	local met=yes
-	awk -v n="$figure" -v d="$2" -v how="$3" -v t="$4" 'BEGIN {n /= d; exit !(how == "under" ? n < t : how == "exactly" ? n == t : n >= t)}' || met=no missed=1
-	cells "$1" "$3 $(rounded "$4")" "$(rounded "$figure" "$2")" $met
+	awk -v n="$(figure "$2" brokerd "$3")" -v d="$4" -v how="$5" -v t="$6" '
+		BEGIN {n /= d; exit !(how == "under" ? n < t : how == "exactly" ? n == t : n >= t)}' || met=no missed=1
+	cells "$1" "$5 $(rounded "$6")" "$(spread "$2" brokerd "$3" "$4")" $met
 }
 
-# relayed PAUSE: sets figure to the cores that a relay needs to pass the publisher's writes on. The node behind it drops them.
+# relayed ROW PAUSE: measures a relay that passes the publisher's writes on. The node behind it drops them.
 relayed() {
-	"$work/relay" "127.0.0.1:$((port + 1))" "127.0.0.1:$port" "$1" 2>"$work/relay.log" &
+	"$work/relay" "127.0.0.1:$((port + 1))" "127.0.0.1:$port" "$2" 2>"$work/relay.log" &
 	pids+=($!)
 	wait_for $((port + 1))
-	port=$((port + 1)) measure broker cpu_cores --rate 100000 --consumers 0 --queues 0 --routing-key perf-0
+	port=$((port + 1)) measure "$1" --rate 100000 --consumers 0 --queues 0 --routing-key perf-0
 	end "${pids[-1]}"
 }
 
 heading "one node, messages of 16 B" target measured met
-restart memory
-load scenario publish --keep
-figure=$(awk '/^VmHWM/ {print $2}' "/proc/${pids[0]}/status")
-judge "peak MB with 1,000,000 messages queued" 976.5625 under 500
+for run in $(seq "$runs"); do
+	restart "memory$run"
+	load scenario publish --keep
+	awk '/^VmHWM/ {print $2}' "/proc/${pids[-1]}/status" >>"$work/queued.brokerd.memory"
+done
+judge "peak MB with 1,000,000 messages queued" queued memory 976.5625 under 500
 
 restart rates
 percent=$(nproc)e-2
-relayed 0
-bare=$figure
-relayed 1ms
-paced=$figure
-measure broker cpu_cores --rate 100000 --auto-ack
-judge "% of the machine's CPU at 100,000 messages a second" "$percent" under 10
-cells "the same for a bare TCP relay of the publisher's writes" - "$(rounded "$bare" "$percent")" -
-cells "the same for a relay that reads once a millisecond" - "$(rounded "$paced" "$percent")" -
-measure latency p99_us --rate 100000 --auto-ack
-judge "p99 from publisher to consumer at that rate, ms" 1000 under 10
-measure received rate_avg scenario transient
-judge "transient messages a second" 1 "at least" 1000000
-measure confirmed rate_avg scenario persistent --consumers 0
-judge "persistent messages synced and confirmed a second, without a consumer" 1 "at least" 100000
+relayed bare 0
+relayed paced 1ms
+measure steady --rate 100000 --auto-ack
+judge "% of the machine's CPU at 100,000 messages a second" steady cores "$percent" under 10
+cells "the same for a bare TCP relay of the publisher's writes" - "$(spread bare brokerd cores "$percent")" -
+cells "the same for a relay that reads once a millisecond" - "$(spread paced brokerd cores "$percent")" -
+judge "p99 from publisher to consumer at that rate, ms" steady p99 1000 under 10
+measure transient scenario transient
+judge "transient messages a second" transient received 1 "at least" 1000000
+measure persistent scenario persistent --consumers 0
+judge "persistent messages synced and confirmed a second, without a consumer" persistent confirmed 1 "at least" 100000
 
 # Confirms come in order, so the confirmed messages are there if as many arrive without a gap.
 restart loss
@@ -75,8 +79,8 @@ wait $loading || true # its broker has died
 confirmed=$(value confirmed total)
 ((confirmed > 0))
 load scenario persistent --producers 0 --duration 0 --drain --verify || true # the report says what is lost
-figure=$((confirmed - $(value received total)))
-figure=$((figure > $(value verification lost) ? figure : $(value verification lost)))
-judge "lost by \`kill -9\` under load, of $(rounded "$confirmed") confirmed" 1 exactly 0
+missing=$((confirmed - $(value received total)))
+echo $((missing > $(value verification lost) ? missing : $(value verification lost))) >"$work/kill.brokerd.lost"
+judge "lost by one \`kill -9\` under load, of $(rounded "$confirmed") confirmed" kill lost 1 exactly 0
 rm "$work"/*.{log,err} # they do not explain a missed target
 exit $missed

@@ -1,4 +1,4 @@
-# How scenarios.sh and hosts.sh make tables. Each run has added a line to the files $work/ROW.BROKER.WHAT.
+# How the scripts make tables. Each run has added a line to the files $work/ROW.BROKER.WHAT.
 # shellcheck shell=bash disable=SC2154 # the scripts set the variables
 
 # figure ROW BROKER WHAT: the median of the runs, 0 without any.

@@ -12,7 +12,7 @@
 . test/compare/lab.sh
 classic="services --work ${WORK:-20ms}"
 quorum="$classic --queue-arg x-queue-type=quorum"
-usual=(quorum quorum-100 classic classic-one temporary backlog steady sick-disk)
+usual=(quorum classic classic-one steady onset)
 declare -A titles loads faults
 while IFS='|' read -r name title load fault; do titles[$name]=$title loads[$name]=$load faults[$name]=$fault; done <<END
 quorum|quorum queues, 20 publishers await each confirm|$quorum
@@ -22,7 +22,7 @@ classic|classic queues, 20 publishers await each confirm|$classic
 classic-one|classic queues, one publisher awaits each confirm|$classic --producers 1
 temporary|5 clients declare, bind, use and delete a queue|churn --producers 5
 backlog|classic queues, 64 KiB, no consumers, 300 a second offered|$classic --consumers 0 --size 65536 --rate 15
-steady|quorum queues, 100 a second offered|$quorum --rate 5
+steady|quorum queues, 200 a second offered|$quorum --rate 10
 sick-disk|quorum queues, 100 a second, one node's disk takes 100 ms|$quorum --rate 5|set_disk 3 100 100 10
 sick-link|quorum queues, 100 a second, one node loses 10% of its packets|$quorum --rate 5|set_link 20 10
 sick-temporary|temporary queues, one node's disk takes 100 ms|churn --producers 5|set_disk 3 100 100 10
@@ -93,6 +93,7 @@ measure() {
 	value $latency p99_us >>"$out.p99"
 	value broker cpu_per_message_us >>"$out.cpu"
 	value broker disk_bytes_per_message >>"$out.bytes"
+	[[ $latency == latency ]] || value options size >"$work/$1.size"
 }
 
 make_hosts
@@ -116,7 +117,7 @@ table() {
 	conditions && echo
 	heading row load brokerd RabbitMQ ratio "CPU µs" ratio "disk KB" "p50 ms" "p99 ms"
 	for name in "${names[@]}"; do
-		cells "\`$name\`" "${titles[$name]}" "$(spread "$name" brokerd)" "$(spread "$name" RabbitMQ)" "$(faster "$name")" "$(pair "$name" cpu)" \
+		cells "\`$name\`" "${titles[$name]}$(skipped "$name")" "$(spread "$name" brokerd)" "$(spread "$name" RabbitMQ)" "$(faster "$name")" "$(pair "$name" cpu)" \
 			"$(cheaper "$name")" "$(pair "$name" bytes 1000)" "$(pair "$name" p50 1000)" "$(pair "$name" p99 1000)"
 	done
 }
@@ -124,7 +125,7 @@ table() {
 headline() {
 	conditions && echo
 	heading "brokerd / RabbitMQ" "messages a second" "p99 of the wait, ms" "times less CPU"
-	for name in "${names[@]}"; do cells "${titles[$name]}" "$(spreads "$name")" "$(spreads "$name" p99 1000)" "$(cheaper "$name")"; done
+	for name in "${names[@]}"; do cells "${titles[$name]}$(skipped "$name")" "$(spreads "$name")" "$(spreads "$name" p99 1000)" "$(cheaper "$name")"; done
 }
 
 table

@@ -199,13 +199,15 @@ measure() {
 	fi
 }
 
-# pace ROW: replaces the latencies at full speed by those of one run in which both brokers are offered half of RabbitMQ's rate.
+# pace ROW: replaces the latencies at full speed by those of runs in which both brokers are offered half of RabbitMQ's rate.
 pace() {
 	local broker each producers=20
 	each=$(figure "$1" RabbitMQ published | awk -v n=$producers '{print $1 / 2 / n}')
-	for broker in brokerd RabbitMQ; do
-		rm -f "$work/$1.$broker.p99"
-		if [[ $each != 0 ]] && scenario "$1" $broker --producers $producers --rate "$each"; then value latency p99_us >"$work/$1.$broker.p99"; fi
+	rm -f "$work/$1".{brokerd,RabbitMQ}.p99
+	for _ in $(seq "$runs"); do
+		for broker in brokerd RabbitMQ; do
+			if [[ $each != 0 ]] && scenario "$1" $broker --producers $producers --rate "$each"; then value latency p99_us >>"$work/$1.$broker.p99"; fi
+		done
 	done
 }
 
@@ -259,9 +261,6 @@ tables() {
 	conditions
 	section services "Services on three nodes, with WORK=${WORK:-20ms}" "${row[@]}"
 	section lag "Confirms during $long s with a backlog of $(rounded "$long" 5) s" "${row[@]}" "p99.9 ms"
-	if [[ -s $work/criteria && " ${names[*]} " == *" transient "* ]]; then # the same load gets one figure
-		sed -i "/^| transient /s/|[^|]*/| see \`transient\` /3" "$work/criteria"
-	fi
 	section criteria Targets
 	section scale "Many queues"
 	section single "Uniform loads" "${row[@]}" MiB dd "${further[@]}"

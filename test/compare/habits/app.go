@@ -4,6 +4,7 @@ import (
 	crand "crypto/rand"
 	"log"
 	"math/rand/v2"
+	"sync/atomic"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -42,9 +43,13 @@ var noise = func() []byte {
 	return b
 }()
 
+// published is the size of all jobs so far.
+var published atomic.Int64
+
 // job returns a message whose size is least, doubled up to four times.
 func job(least int) amqp.Publishing {
 	size := least << rand.IntN(5)
+	published.Add(int64(size))
 	return amqp.Publishing{DeliveryMode: amqp.Persistent, CorrelationId: crand.Text(), Body: noise[rand.IntN(len(noise)-size):][:size]}
 }
 

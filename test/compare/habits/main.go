@@ -2,8 +2,9 @@
 //
 //	habits [FLAG...] HABIT URI...
 //
-// It prints the steps a second, the 99th percentile of a step in microseconds, and the number of all
-// steps. Without arguments it lists the habits. test/compare/habits.sh runs it.
+// It prints the steps a second, the 99th percentile of a step in microseconds, the number of all
+// steps, and the bytes of all published bodies. Without arguments it lists the habits.
+// test/compare/habits.sh runs it.
 package main
 
 import (
@@ -43,7 +44,7 @@ func main() {
 	}
 	began := time.Now()
 	took := repeat(apps, habits[i].step, began.Add(*duration))
-	fmt.Printf("%.1f %d %d\n", float64(len(took))/time.Since(began).Seconds(), took[len(took)*99/100].Microseconds(), len(took))
+	fmt.Printf("%.1f %d %d %d\n", float64(len(took))/time.Since(began).Seconds(), took[len(took)*99/100].Microseconds(), len(took), published.Load())
 	for _, a := range apps {
 		must(a.ch.QueueDelete(a.queue, false, false, false))
 	}
