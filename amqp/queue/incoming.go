@@ -381,12 +381,7 @@ func (q *Queue) noteUnsure(allBack bool) {
 func (l *subqueue) noteSeen(unsure []Range, allBack bool) {
 	unseen := l.curOff // no client saw this offset or a later one
 	for i := len(unsure) - 1; allBack && i >= 0 && unsure[i].Last+1 == unseen; i-- {
-		for unseen > unsure[i].First {
-			at := l.idx.find(unseen - 1)
-			if at == l.idx.len() || l.idx.at(at).base >= unseen || !l.idx.at(at).back.has(uint32(unseen-1-l.idx.at(at).base)) { // it may be gone by now
-				allBack = false
-				break
-			}
+		for unseen > unsure[i].First && l.neverArrived(unseen-1) {
 			unseen--
 		}
 	}
@@ -404,4 +399,10 @@ func (l *subqueue) noteSeen(unsure []Range, allBack bool) {
 			}
 		})
 	}
+}
+
+// neverArrived reports whether no client has claimed an unsure message, or had it at an earlier time.
+func (l *subqueue) neverArrived(offset uint64) (never bool) {
+	l.eachLive(Range{offset, offset}, func(b *memBlock, i, _ uint32) { never = b.back.has(i) && !l.q.wasDelivered(b, i) })
+	return never
 }

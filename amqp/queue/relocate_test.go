@@ -138,6 +138,36 @@ func TestHandoffState(t *testing.T) {
 	next.Drop()
 }
 
+// TestInFlightAtMove has a queue move while three deliveries are on their way to a client. Only
+// those after the last one that a client has seen may come again without the redelivered flag.
+func TestInFlightAtMove(t *testing.T) {
+	for requeued, want := range [][]bool{{true, false, false}, {true, true, false}, {true, true, true}} {
+		q := New(Options{ID: 1, Log: newScriptLog()})
+		publish(q, 1, 4, 16, false)
+		far := &Consumer{Receiver: newSink(), Tracked: true}
+		if err := q.Consume(far); err != nil {
+			t.Fatal(err)
+		}
+		settled(q)
+		q.Settle(&Settlement{Consumer: far, Outcome: Requeue, Ranges: []Range{{uint64(requeued), uint64(requeued)}}})
+		settled(q)
+		d := q.StartHandoff()
+		a, log, err := carry(d, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		next, s := New(Options{ID: 1, Log: log, Incoming: a}), newSink()
+		relocate(t, d, next)
+		consume(t, next, s)
+		settled(next)
+		equal(t, "delivered", s.taken(), []uint64{1, 2, 3})
+		if !slices.Equal(s.again, want) {
+			t.Errorf("after a requeue of offset %d: redelivered %v, want %v", requeued, s.again, want)
+		}
+		next.Drop()
+	}
+}
+
 // TestGoneBeforeBegin has a queue that has moved lose its only message before it begins: the client
 // gives it back for the last time that is allowed.
 func TestGoneBeforeBegin(t *testing.T) {
