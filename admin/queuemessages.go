@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -214,6 +215,9 @@ func (svc *queueService) GetMessages(ctx context.Context, r *adminv1.GetMessages
 		var rec block.Record
 		if _, err := block.Parse(p.Records, p.Tail, &rec); err != nil {
 			return nil, status.Error(codes.DataLoss, err.Error())
+		}
+		if svc.broker.LikeRabbitMQ() {
+			convert.RestoreCC(&rec)
 		}
 		out.Messages = append(out.Messages, messageOf(&rec, p.First, rec.Priority, p.Redelivered, p.Failures, limit))
 		shown += min(len(rec.Body), limit)

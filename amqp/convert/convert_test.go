@@ -202,6 +202,11 @@ func BenchmarkConvert(b *testing.B) {
 	plain := &block.Record{Properties: []byte{0, 0}, Body: make([]byte, 100)}
 	buf := make([]byte, 0, 4096)
 	for name, r := range map[string]*block.Record{"plain": plain, "full": fullRecord()} {
+		b.Run("entry/"+name, func(b *testing.B) {
+			for b.Loop() {
+				AppendRabbitEntry(buf, r)
+			}
+		})
 		b.Run("to/"+name, func(b *testing.B) {
 			for b.Loop() {
 				AppendAMQP10(buf, r)

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"bytes"
 	"strconv"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -14,7 +15,12 @@ type Delivery struct {
 	Failures    uint32
 	FromStream  bool
 	Offset      uint64 // in the stream
+	// LikeRabbitMQ applies RestoreCC to the record, gives the latest death its exact time, shows
+	// the headers for ids as annotations too, and makes each reader of a stream the first acquirer.
+	LikeRabbitMQ bool
 }
+
+func (d *Delivery) likeRabbitMQ() bool { return d != nil && d.LikeRabbitMQ }
 
 // count returns the delivery-count of r. As in RabbitMQ, a dead letter has that of the queue that it
 // left, until a delivery from its present queue fails.
@@ -23,6 +29,15 @@ func (d *Delivery) count(r *block.Record) uint32 {
 		return d.Failures
 	}
 	return uint32(r.DeliveryCount)
+}
+
+// diedAt returns the time of the latest death in Unix milliseconds, or 0. A dead letter arrives when
+// it dies.
+func (d *Delivery) diedAt(r *block.Record) int64 {
+	if !d.LikeRabbitMQ || r.Flags.Deaths() == 0 {
+		return 0
+	}
+	return r.Arrived
 }
 
 // Rest is the end of an encoded message: two slices of its record, unless JoinData has made that.
@@ -35,6 +50,9 @@ type Rest struct {
 // AppendDelivery is AppendAMQP10, but leaves it to the caller to send the rest without a copy. With
 // d the message has a full header, and the header x-death becomes the annotation x-opt-deaths.
 func AppendDelivery(dst []byte, r *block.Record, d *Delivery) ([]byte, Rest) {
+	if d.likeRabbitMQ() && r.Flags.Deaths() > 0 {
+		RestoreCC(r)
+	}
 	var p wire.PropertyView
 	if wire.ScanProperties(r.Properties, &p) != nil { // validated at publish; the body still counts
 		p = wire.PropertyView{}
@@ -81,7 +99,7 @@ const (
 // that the envelope's annotation of that name is out of date.
 func setByBroker(name []byte) bool {
 	switch string(name) {
-	case headerDeath, "x-first-death-exchange", "x-first-death-queue", "x-first-death-reason",
+	case headerDeath, headerFirstExchange, "x-first-death-queue", "x-first-death-reason",
 		"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason",
 		headerCC, annotationCC, "x-received-from", "x-shovelled", "x-shovelled-timestamp", "x-shovel-redelivered",
 		"x-opt-shovelled-timestamp", "x-opt-shovelled-by", "x-opt-shovel-type", "x-opt-shovel-name":
@@ -102,7 +120,7 @@ func appendAnnotations(b []byte, r *block.Record, p *wire.PropertyView, e *envel
 	for table := p.Headers; d != nil && !died && len(table) > 0; {
 		name, v, rest := wire.CutField(table)
 		if table, died = rest, string(name) == headerDeath && v.Kind == wire.KindArray; died {
-			b = appendDeaths(wire10.AppendSymbol(b, annotationDeaths), v.Value().Array)
+			b = appendDeaths(wire10.AppendSymbol(b, annotationDeaths), v.Value().Array, d.diedAt(r))
 		}
 	}
 	written := func(name []byte) bool {
@@ -126,13 +144,48 @@ func appendAnnotations(b []byte, r *block.Record, p *wire.PropertyView, e *envel
 	}
 	if len(p.Headers) > 0 {
 		b = appendHeadersOf(b, p, inAnnotations, written)
+		if d.likeRabbitMQ() {
+			b = appendIDHeaders(b, p)
+		}
 		b = appendMap(wire10.AppendSymbol(b, annotationHeaders), len(b), p, inHeadersAnnotation)
 	}
 	return wire10.EndMap(b, start)
 }
 
-// appendDeaths appends the entries of x-death as an array of maps. An entry has only one time.
-func appendDeaths(b []byte, deaths []wire.Value) []byte {
+// appendIDHeaders appends, as annotations, the headers that become the message id or correlation id.
+func appendIDHeaders(b []byte, p *wire.PropertyView) []byte {
+	if !bytes.Contains(p.Headers, []byte("-id")) { // spares most messages the walk
+		return b
+	}
+	for table := p.Headers; len(table) > 0; {
+		name, v, rest := wire.CutField(table)
+		if place := placeOf(name, v, p); place == wire10.MessageID || place == wire10.CorrelationID {
+			b = appendTableValue(wire10.AppendSymbol(b, name), v)
+		}
+		table = rest
+	}
+	return b
+}
+
+// appendDeathTimes appends both times of an entry of x-death, which holds only the second of the
+// first death. latest is the time of the last one in Unix milliseconds, or 0.
+func appendDeathTimes(b []byte, death wire.Table, second, latest int64) []byte {
+	first := milliseconds(uint64(second))
+	last := first
+	switch count, _ := death.Get("count"); {
+	case latest == 0:
+	case count.Int > 1:
+		last = max(first, latest)
+	case latest/1000 == second:
+		first, last = latest, latest
+	}
+	b = wire10.AppendTimestamp(wire10.AppendSymbol(b, "first-time"), first)
+	return wire10.AppendTimestamp(wire10.AppendSymbol(b, "last-time"), last)
+}
+
+// appendDeaths appends the entries of x-death as an array of maps. latest is for the first entry;
+// see appendDeathTimes.
+func appendDeaths(b []byte, deaths []wire.Value, latest int64) []byte {
 	var entries []wire10.Value
 	for _, death := range deaths {
 		m, start := wire10.Begin(nil)
@@ -145,8 +198,7 @@ func appendDeaths(b []byte, deaths []wire.Value) []byte {
 			case "count":
 				m = wire10.AppendUlong(wire10.AppendSymbol(m, f.Name), uint64(v.Int))
 			case "time":
-				m = appendSeconds(wire10.AppendSymbol(m, "first-time"), uint64(v.Int))
-				m = appendSeconds(wire10.AppendSymbol(m, "last-time"), uint64(v.Int))
+				m = appendDeathTimes(m, death.Table, v.Int, latest)
 			case "original-expiration":
 				ms, _ := strconv.ParseUint(v.Str, 10, 32) // saturates
 				m = wire10.AppendUint(wire10.AppendSymbol(m, "ttl"), uint32(ms))
@@ -159,6 +211,7 @@ func appendDeaths(b []byte, deaths []wire.Value) []byte {
 			}
 		}
 		entries = append(entries, wire10.Encoded(wire10.EndMap(m, start)))
+		latest = 0
 	}
 	return wire10.AppendMaps(b, entries)
 }

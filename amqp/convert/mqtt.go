@@ -214,7 +214,7 @@ func (m *MQTTMessage) appendProperties(b wiremqtt.Properties, r *block.Record, t
 	for table := p.Headers; len(table) > 0; {
 		name, v, rest := wire.CutField(table)
 		table = rest
-		switch text, ok := textOf(scratch[:0], v); {
+		switch text, ok := t.userText(scratch[:0], v); {
 		case !ok || len(text) > wiremqtt.MaxString:
 		case string(name) == annotationCount: // a repeated PUBLISH is the same as the first
 		case v.Kind == wire.KindString && string(name) == headerReplyTopic:
@@ -243,6 +243,14 @@ func appendReplyKey(b, address, exchange []byte) []byte {
 		return b
 	}
 	return appendUnescaped(b, key)
+}
+
+// userText is textOf for a subscriber.
+func (t TopicRules) userText(b []byte, v wire.RawValue) (text []byte, ok bool) {
+	if t.LikeRabbitMQ && (v.Kind == wire.KindFloat || v.Kind == wire.KindDouble) {
+		return strconv.AppendFloat(b, v.Value().Float, 'e', 20, 64), true
+	}
+	return textOf(b, v)
 }
 
 // textOf returns a header's value as text, in v or appended to b. Tables, arrays and decimals have

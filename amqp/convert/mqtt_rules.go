@@ -9,7 +9,7 @@ type TopicRules struct {
 	// Sparkplug keeps a first level such as "spBv1.0" in one word of the key, "spBv1___0".
 	Sparkplug bool
 	// LikeRabbitMQ gives subscribers the KeyTopic where their filters allow it, leaves a value
-	// of AMQP 1.0 encoded, and adds a timestamp to a message that expires.
+	// of AMQP 1.0 encoded, writes floats with 20 decimals, and adds a timestamp to a message that expires.
 	LikeRabbitMQ bool
 }
 

@@ -23,8 +23,9 @@ const (
 )
 
 const (
-	headerCC     = "CC"
-	headerFooter = "x-amqp-footer"
+	headerCC            = "CC"
+	headerFooter        = "x-amqp-footer"
+	headerFirstExchange = "x-first-death-exchange"
 )
 
 // fields describes the 1.0 properties. A value goes into the header if 0-9-1 has no such property,
@@ -84,6 +85,12 @@ func parseURN(text []byte) (uuid [16]byte, ok bool) {
 
 // appendAddress appends the percent-encoded 1.0 address of a queue.
 func appendAddress(b, queue []byte) []byte { return appendEscaped(append(b, queuePrefix...), queue) }
+
+// appendExchangeAddress appends the address of a routing key in an exchange.
+func appendExchangeAddress(b, exchange, key []byte) []byte {
+	b = appendEscaped(append(b, exchangePrefix...), exchange)
+	return appendEscaped(append(b, '/'), key)
+}
 
 func appendEscaped(b, name []byte) []byte {
 	const digits = "0123456789ABCDEF"

@@ -46,6 +46,7 @@ func appendHeader(b []byte, r *block.Record, p *wire.PropertyView, d *Delivery) 
 	}
 	if d != nil {
 		first := !d.Redelivered && (len(p.Headers) == 0 || !hasField(p.Headers, []byte(headerDeath)))
+		first = first || (d.LikeRabbitMQ && d.FromStream) // also for a dead letter
 		b = wire10.AppendUint(wire10.AppendBool(b, first), d.count(r))
 	}
 	return wire10.EndFields(b, start)
@@ -145,7 +146,7 @@ func appendProperties(b []byte, p *wire.PropertyView, r *block.Record) []byte {
 			values[place] = v
 		} else if v.Kind == wire.KindString && string(name) == headerReplyTopic {
 			response = v.Data
-		} else if v.Kind == wire.KindString && string(name) == "x-first-death-exchange" {
+		} else if v.Kind == wire.KindString && string(name) == headerFirstExchange {
 			exchange = v.Data
 		}
 		table = rest
@@ -170,8 +171,7 @@ func appendProperties(b []byte, p *wire.PropertyView, r *block.Record) []byte {
 		case values[i].Kind != 0:
 			b = appendTableValue(b, values[i])
 		case i == wire10.ReplyTo && len(response) > 0 && len(exchange) > 0:
-			address := append(make([]byte, 0, maxShortLen), exchangePrefix...)
-			b = wire10.AppendString(b, appendEscaped(append(appendEscaped(address, exchange), '/'), response))
+			b = wire10.AppendString(b, appendExchangeAddress(make([]byte, 0, maxShortLen), exchange, response))
 		default:
 			b = wire10.AppendNull(b)
 			continue
@@ -215,10 +215,15 @@ func validUTF8(text []byte) []byte {
 	return bytes.ToValidUTF8(text, []byte("\uFFFD"))
 }
 
-// appendSeconds appends a 0-9-1 timestamp, clamped to the range of 1.0.
+// appendSeconds appends a 0-9-1 timestamp.
 func appendSeconds(b []byte, seconds uint64) []byte {
+	return wire10.AppendTimestamp(b, milliseconds(seconds))
+}
+
+// milliseconds converts a 0-9-1 timestamp, clamped to the range of 1.0.
+func milliseconds(seconds uint64) int64 {
 	const limit = math.MaxInt64 / 1000
-	return wire10.AppendTimestamp(b, max(-limit, min(int64(seconds), limit))*1000)
+	return max(-limit, min(int64(seconds), limit)) * 1000
 }
 
 func appendTableValue(b []byte, v wire.RawValue) []byte {

@@ -70,15 +70,27 @@ func (q *Queue) countAnnotations(a attempts, metered bool) []byte {
 	return convert.CountAnnotations(delivery, acquired)
 }
 
-// correctCount updates attempts.correction for the messages that a metered consumer requeues.
-func (q *Queue) correctCount(r Range, how Outcome) {
-	var by int32
-	switch counted := q.opts.Replicated || q.set.fails(how); {
+// correction returns what a requeue adds to attempts.correction.
+func (q *Queue) correction(how Outcome, metered bool) int32 {
+	likeRabbitMQ := q.opts.Features.CountsLikeRabbitMQ != nil && q.opts.Features.CountsLikeRabbitMQ()
+	counted := q.opts.Replicated || q.set.fails(how)
+	switch {
+	case !metered:
+		if likeRabbitMQ && q.opts.Replicated && (how == Release || how == Requeue) {
+			return -1
+		}
 	case counted && how == Release:
-		by = -1
-	case !counted && how != Release && how.byClient():
-		by = 1
-	default:
+		return -1
+	case !counted && how != Release && how.byClient() && !likeRabbitMQ:
+		return 1
+	}
+	return 0
+}
+
+// correctCount updates attempts.correction for messages that are being requeued.
+func (q *Queue) correctCount(r Range, how Outcome, metered bool) {
+	by := q.correction(how, metered)
+	if by == 0 {
 		return
 	}
 	q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {

@@ -48,9 +48,8 @@ func (q *Queue) recount(offset uint64, v *enginev1.Requeue) {
 		} else {
 			a.free += missing
 		}
-		if b.setAttempts(i, a); v.Metered {
-			q.correctCount(r, how)
-		}
+		b.setAttempts(i, a)
+		q.correctCount(r, how, v.Metered)
 	}
 	if n, _ := q.backlog.reclaim([]Range{r}, nil); n > 0 {
 		q.requeue(r, true, how)

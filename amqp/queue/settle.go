@@ -35,9 +35,7 @@ func (q *Queue) settle(s *Settlement) {
 			q.deadLetters.drop(r, deadletter.Rejected)
 		case Requeue, Release, Cut, Abandon:
 			q.expiry.expireReturned(r)
-			if s.Consumer != nil && s.Consumer.Metered {
-				q.correctCount(r, s.Outcome)
-			}
+			q.correctCount(r, s.Outcome, s.Consumer != nil && s.Consumer.Metered)
 			if s.Outcome == Cut && q.waitsForLostConsumer(s.Consumer) && !q.opts.SingleActive {
 				q.setAside(r)
 			} else {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
@@ -15,15 +16,24 @@ const (
 	maxCounted = 8 << 10
 )
 
-// count sets a header to n in r, whose properties are then valid until the next call. The outbox
-// is locked.
-func (c *conn) count(r *block.Record, header string, n uint64) {
+// count sets a header to n in r, whose properties are then valid until the next call. It returns
+// false if they are damaged. The outbox is locked.
+func (c *conn) count(r *block.Record, header string, n uint64) bool {
 	var view wire.PropertyView
 	if err := wire.ScanProperties(r.Properties, &view); err != nil {
 		invariant.Broken("a delivery has no "+header, err) // checked when the message came in
-		return
+		return false
 	}
 	r.Properties = appendCounted(c.counted[:0], r.Properties, header, n)
+	if cap(r.Properties) <= maxCounted {
+		c.counted = r.Properties
+	}
+	return true
+}
+
+// markTransient applies convert.MarkTransient to the properties that count has just made.
+func (c *conn) markTransient(r *block.Record) {
+	r.Properties = convert.MarkTransient(r.Properties)
 	if cap(r.Properties) <= maxCounted {
 		c.counted = r.Properties
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -60,17 +61,27 @@ func (ch *channel) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) 
 	c := ch.conn
 	var r block.Record
 	records := p.Records
+	rabbitStream := to.Stream != nil && c.LikeRabbitMQ()
 	for i := range p.Count {
 		n, err := block.Parse(records, p.Tail, &r)
 		if err != nil {
 			invariant.Broken("deliveries are not sent", err) // the queue has checked them
 			return
 		}
+		if r.Flags.Deaths() > 0 && c.LikeRabbitMQ() {
+			convert.RestoreCC(&r)
+		}
+		if rabbitStream && len(r.Envelope) > 0 {
+			convert.ReplyFieldsOfStream(&r)
+		}
 		retypes := (to.Stream != nil || from10(&r)) && hasHeaders(&r)
 		if p.Failures > 0 {
 			c.count(&r, deliveryCountHeader, uint64(p.Failures))
 		} else if to.Stream != nil {
-			c.count(&r, streamOffsetHeader, p.First+uint64(i))
+			copied := c.count(&r, streamOffsetHeader, p.First+uint64(i))
+			if copied && rabbitStream {
+				c.markTransient(&r)
+			}
 		}
 		if retypes {
 			c.retype(&r)
@@ -90,6 +101,9 @@ func (ch *channel) sendGot(m frontend.Delivery, remaining int) {
 	c.Out.Append(func(b []byte) []byte {
 		return wire.AppendGetOk(b, ch.id, m.Tag, m.Redelivered, m.Exchange, m.RoutingKey, uint32(remaining))
 	})
+	if m.Flags.Deaths() > 0 && c.LikeRabbitMQ() {
+		convert.RestoreCC(&m.Record)
+	}
 	if m.Failures > 0 {
 		c.count(&m.Record, deliveryCountHeader, uint64(m.Failures))
 	}

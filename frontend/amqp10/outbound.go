@@ -146,7 +146,8 @@ func (*session) Started(*frontend.Consumer) {}
 // Send implements frontend.Sender. Records that differ only in their bodies are converted once.
 func (s *session) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 	o, head := to.Gate.(*outbound), s.conn.head
-	d := convert.Delivery{Redelivered: p.Redelivered, Failures: p.Failures, FromStream: to.Stream != nil}
+	d := convert.Delivery{Redelivered: p.Redelivered, Failures: p.Failures, FromStream: to.Stream != nil,
+		LikeRabbitMQ: s.conn.LikeRabbitMQ()}
 	var r block.Record
 	var rest convert.Rest
 	var previous []byte // the last converted record without its body, if head can be reused
@@ -298,7 +299,8 @@ func (o *outbound) browse() bool {
 			return true
 		}
 		for _, m := range page.Messages {
-			head, rest := convert.AppendDelivery(nil, &m.Record, &convert.Delivery{Redelivered: m.Redelivered, Failures: m.Failures})
+			d := convert.Delivery{Redelivered: m.Redelivered, Failures: m.Failures, LikeRabbitMQ: o.s.conn.LikeRabbitMQ()}
+			head, rest := convert.AppendDelivery(nil, &m.Record, &d)
 			var sections wire10.Message
 			selected := b.selects == nil || wire10.ParseMessage(slices.Concat(head, rest.Body, rest.Foot), &sections) == nil && b.selects.Match(&sections)
 			if selected && !o.emit(head, rest) {

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wirestomp"
 	"github.com/brokerd/brokerd/frontend"
@@ -44,6 +45,7 @@ func (c *conn) sendFrame(head, body []byte) {
 func (c *conn) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 	var r block.Record
 	records, buffer := p.Records, p.Buffer
+	likeRabbitMQ := c.LikeRabbitMQ()
 	for i := range uint64(p.Count) {
 		n, err := block.Parse(records, p.Tail, &r)
 		if err != nil {
@@ -51,6 +53,9 @@ func (c *conn) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 			break
 		}
 		records = records[min(n, len(records)):]
+		if likeRabbitMQ && to.Stream != nil {
+			convert.ReplyFieldsOfStream(&r)
+		}
 		b := c.Out.Room(min(transport.ChunkSize, 1024+len(r.Properties)+min(len(r.Body), transport.ShareBody)))
 		start, own := len(b), ""
 		b = c.appendDelivery(b, to, firstTag+i, &r, p.Redelivered)
@@ -61,7 +66,11 @@ func (c *conn) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 			own = "x-stream-offset"
 			b = wirestomp.AppendNumber(b, own, p.First+i)
 		}
-		b = c.endHead(wirestomp.AppendHeaders(b, c.frame.Version, r.Properties, own), start, r.Body)
+		b = wirestomp.AppendHeaders(b, c.frame.Version, r.Properties, own)
+		if likeRabbitMQ && convert.ShownAsTransient(r.Properties, to.Stream != nil) {
+			b = append(b, "persistent:1\n"...)
+		}
+		b = c.endHead(b, start, r.Body)
 		if len(r.Body) < transport.ShareBody {
 			b = append(b, r.Body...)
 		} else {

@@ -217,7 +217,7 @@ func (c *conn) Send(k *frontend.Consumer, _ uint64, p *queue.Piece) {
 	if !stored {
 		scratch := conversions.Get().(*[]byte)
 		defer conversions.Put(scratch)
-		*scratch, err = appendConverted((*scratch)[:0], p)
+		*scratch, err = appendConverted((*scratch)[:0], p, c.LikeRabbitMQ())
 		packed = engine.Packed{Entries: p.Count, Messages: p.Count, CRC: crc32.ChecksumIEEE(*scratch), Body: *scratch}
 	}
 	if err != nil {
@@ -251,7 +251,7 @@ func (c *conn) Send(k *frontend.Consumer, _ uint64, p *queue.Piece) {
 var conversions = sync.Pool{New: func() any { return new([]byte) }}
 
 // appendConverted appends the ordinary records of p as entries.
-func appendConverted(b []byte, p *queue.Piece) ([]byte, error) {
+func appendConverted(b []byte, p *queue.Piece, likeRabbitMQ bool) ([]byte, error) {
 	var r block.Record
 	records := p.Records
 	for range p.Count {
@@ -260,7 +260,12 @@ func appendConverted(b []byte, p *queue.Piece) ([]byte, error) {
 			return b, err
 		}
 		at := len(b)
-		b = convert.AppendAMQP10(ws.AppendMessage(b, nil), &r)
+		b = ws.AppendMessage(b, nil)
+		if likeRabbitMQ {
+			b = convert.AppendRabbitEntry(b, &r)
+		} else {
+			b = convert.AppendAMQP10(b, &r)
+		}
 		ws.SetSize(b[at:]) // an entry begins with its size, as a frame does
 		records = records[min(n, len(records)):]
 	}

@@ -78,14 +78,12 @@
         - '^amqp10 classic from retry\S*\.:x-death\[0\]\S*: .* => -$'
     - subject: '`CC` header after dead-lettering with `x-dead-letter-routing-key`'
       rabbitmq: kept
-      brokerd: removed; its keys are in `x-death`
-      why: the next dead-lettering would route by it again
-      matches:
-        - '^\w+ classic from amqp091\S*([hH]eaders\.CC|x-cc)\[0\]: .* => -$'
+      brokerd: removed; its keys are in `x-death`. In RabbitMQ mode, clients get it back from there, unless the message was published with that entry. Local shovels do not
+      why: a stored header would route the message again
     - subject: order of headers
       rabbitmq: sorted by name
       brokerd: as published
-      why: properties are delivered byte for byte
+      why: sorting would slow down every message
     - subject: '`headers` exchange: 5 and 5.0'
       rabbitmq: differ
       brokerd: match
@@ -224,8 +222,8 @@
         - '^(amqp091|amqp10) classic from \S*bytes: "raw" => bytes"raw"$'
     - subject: a binary or long id of 1.0 after a shovel over 0-9-1
       rabbitmq: stays in `x-message-id` or `x-correlation-id`
-      brokerd: is the property again
-      why: readers look for it there
+      brokerd: is the property again. In RabbitMQ mode it is the annotation too, unless the shovel is local
+      why: a local shovel passes the message on unconverted
       matches:
         - '^amqp10 classic from amqp10\S*\.annotations\.:x-(message|correlation)-id: \S+ => -$'
         - '^amqp10 classic from amqp10\S*\]\.(message|correlation)-id: - => ("i+"|bytes"\\x00\\xff")$'
@@ -242,18 +240,17 @@
       why: devices have no decoder for AMQP
     - subject: delivery mode of a transient message
       rabbitmq: '1 or absent, depending on the queue type; STOMP gets `persistent:1`'
-      brokerd: as published; STOMP gets no `persistent`
-      why: both mean transient
+      brokerd: the same in RabbitMQ mode, but a message of 1.0 or the stream protocol may have 1 instead of none. Otherwise as published, and STOMP gets no `persistent`
+      why: both mean transient, and a stored message need not tell its protocol
       matches:
-        - '^(amqp091|http) \w+ from \S*\.(DeliveryMode|delivery_mode): (-|1|uint8\(1\)) => (-|1|uint8\(1\))$'
-        - '^stomp .*\.persistent: "1" => -$'
+        - '^(amqp091|http) \w+ from (amqp10|stream)\S*\.(DeliveryMode|delivery_mode): - => (1|uint8\(1\))$'
+        - '^stomp \w+ from (amqp10|stream)\S*\.persistent: - => "1"$'
     - subject: booleans, floats, timestamps, small integers and bytes in headers
       rabbitmq: partly dropped for STOMP and MQTT; floats have 20 decimals
-      brokerd: the shortest text
+      brokerd: the shortest text; in RabbitMQ mode, MQTT gets the 20 decimals
       why: nothing is lost
       matches:
         - '^(stomp|mqtt) \w+ from \S*\.(x-)?(u?byte|bytes|short|float|double|flag|time): - =>'
-        - '^mqtt .*(float|double): "\d\.\d+e\+00" => "(1.5|2.25)"$'
     - subject: a NUL in a header, for STOMP
       rabbitmq: sent
       brokerd: replaced by U+FFFD
@@ -271,26 +268,24 @@
     - subject: '`ttl` of a dead letter, for 1.0'
       rabbitmq: still shown if it was published over 0-9-1
       brokerd: removed
-      why: it no longer applies
+      why: a client or shovel that passes the message on would let it expire again
       matches:
         - '^amqp10 classic from (amqp091|stomp)\S*\]\.ttl: uint\(36000000\) => -$'
     - subject: response topic and correlation data of MQTT
       rabbitmq: '0-9-1 and STOMP get other fields from a stream than from a queue'
-      brokerd: the same fields from both; 1.0 has the annotations `x-reply-to-topic` and `x-correlation-id` as well as the properties
+      brokerd: the same in RabbitMQ mode; otherwise those of a queue from both. 1.0 has the annotations `x-reply-to-topic` and `x-correlation-id` as well as the properties
       why: a reader need not know the type of the queue
       matches:
         - '^(amqp10|stream) \w+ from mqtt\S*\.:x-(reply-to-topic|correlation-id): - =>'
-        - '^(amqp091|stomp) stream from mqtt\S*\.(CorrelationId|(x-)?correlation-id|ReplyTo|reply-to|x-reply-to-topic):'
+        - '^stomp stream from mqtt\S*\.x-correlation-id: - =>'
     - subject: '`first-acquirer` in the stream protocol'
       rabbitmq: true if another protocol has published the message
-      brokerd: not set
+      brokerd: the same in RabbitMQ mode, unless it was published with `x-death`; otherwise not set
       why: a stream has many readers
-      matches:
-        - '^stream stream .*\.first-acquirer: true => -$'
     - subject: a value or sequence of 1.0 in 0-9-1
       rabbitmq: the body ends with the encoded footer; after a shovel, 1.0 gets `x-basic-type`
       brokerd: the footer is a header; no `x-basic-type`
-      why: the body holds only the body
+      why: another brokerd behind a link would take a body with a footer for plain bytes
       matches:
         - '^(http|stomp) \w+ from (amqp10|stream)\S*\.(payload_bytes|content-length): "?\d+"? => "?\d+"?$'
         - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.([bB]ody|payload): (bytes)?"\\x00S[vw].*(\\x00Sx|CRC).* => (bytes)?"\\x00S[vw]'
@@ -691,13 +686,12 @@
         - '^amqp10 outcome\S*: 0x25, error false => 0x25, error true$'
     - subject: annotations and count of `modified`
       rabbitmq: quorum queues only
-      brokerd: classic queues too
+      brokerd: classic queues too; in RabbitMQ mode, they count only with a delivery limit or a delayed retry
       matches:
         - '^\w+ classic from \S*x-opt-note: - =>'
-        - '^amqp10 classic from \S*\]\.delivery-count: - => its failures$'
     - subject: '`x-opt-deaths`'
       rabbitmq: first and last time
-      brokerd: both are the first time, in whole seconds
+      brokerd: both are the first time, in whole seconds. In RabbitMQ mode, the newest entry has the last time, in milliseconds
     - subject: a missing permission
       rabbitmq: ends the session
       brokerd: detaches only the link, except for a management request
@@ -728,11 +722,11 @@
       matches:
         - '^amqp10 PUT /exchanges/amq\.mine .*value0: '
     - subject: '`delivery-count` of a quorum queue'
-      rabbitmq: leaves out the requeues of other protocols
-      brokerd: counts them, also in a dead letter
-      matches:
-        - '^amqp10 (quorum|classic) from \S*\]\.delivery-count: (-|uint\(\d+\)( after a quorum queue)?) => its failures and the requeues of other protocols$'
-        - '^amqp10 classic from \S*\]\.delivery-count: uint\(\d+\) after a quorum queue => its failures$'
+      rabbitmq: leaves out the nacks and rejects with which other protocols requeue
+      brokerd: the same in RabbitMQ mode; otherwise counts them, also in a dead letter
+    - subject: a detach with unsettled messages of a quorum queue; `undeliverable-here` without `delivery-failed`
+      rabbitmq: leave `delivery-count` as it is
+      brokerd: raise it, as the end of a session and `rejected` do
 
 - name: stomp
   page: stomp.md

@@ -82,53 +82,36 @@ func (g *generator) take(q queue, r reader, count int, outcomes ...string) {
 		if n := min(count, s.depth(q.name)); n > 0 {
 			how := reading{queue: q.name, count: n, outcomes: outcomes}
 			list := r.read(s, how)
-			if !g.restarts {
-				s.explainCounts(q, r.protocol, how, list)
+			if !g.restarts && !s.model {
+				s.discount(q, r.protocol, how, list)
 			}
 			s.facts.noteMessages(r.protocol+" "+q.kind, list)
 		}
 	})
 }
 
-// explainCounts names the delivery-count of AMQP 1.0 if it is what the manual promises for the
-// message's requeues so far, so that differences.yaml can accept that number alone. It then records
-// the requeues of this reading.
-func (s *side) explainCounts(q queue, protocol string, r reading, list []received) {
+// discount takes out of brokerd's delivery-count the failures that differences.yaml lists for quorum
+// queues, so that the rest must equal RabbitMQ's. It then records those of this reading.
+func (s *side) discount(q queue, protocol string, r reading, list []received) {
+	if protocol != "amqp10" {
+		return
+	}
 	for i, m := range list {
-		key := q.name + label.FindString(m.body)
-		failures, others := s.countRequeues(key)
+		name := label.FindString(m.body)
 		annotations, _ := m.fields["annotations"].(object)
 		died, _ := annotations[":x-last-death-queue"].(string)
-		counted := q.kind == "quorum"
-		if failures == 0 && (others == 0 || !counted) && strings.Contains(died, "-quorum") { // it has the count of that queue
-			failures, others = s.countRequeues(died + label.FindString(m.body))
-			failures, counted = failures+either(annotations[":x-last-death-reason"] == "rejected", 1, 0), true
+		if extra := s.extraFailures[q.name+name] + s.extraFailures[died+name]; extra > 0 {
+			var n int
+			must(fmt.Sscanf(fmt.Sprint(m.fields["delivery-count"]), "uint(%d)", &n))
+			m.fields["delivery-count"] = verbatim(fmt.Sprintf("uint(%d)", n-extra))
+			if n == extra {
+				delete(m.fields, "delivery-count")
+			}
 		}
-		switch count, _ := m.fields["delivery-count"].(verbatim); {
-		case count == "":
-		case counted && others > 0 && count == verbatim(fmt.Sprintf("uint(%d)", failures+others)):
-			m.fields["delivery-count"] = verbatim("its failures and the requeues of other protocols")
-		case q.kind == "classic" && !counted && count == verbatim(fmt.Sprintf("uint(%d)", failures)):
-			m.fields["delivery-count"] = verbatim("its failures")
-		case q.kind == "classic" && strings.Contains(died, "-quorum"):
-			m.fields["delivery-count"] = count + " after a quorum queue"
-		}
-		if outcome := r.outcome(either(protocol == "http", 0, i)); requeues(outcome) {
-			s.requeues[key] = append(s.requeues[key], protocol+" "+outcome)
+		if outcome := r.outcome(i); q.kind == "quorum" && (outcome == "give up" || outcome == "abandon") {
+			s.extraFailures[q.name+name]++
 		}
 	}
-}
-
-// countRequeues returns the failed deliveries of AMQP 1.0, and the requeues of other protocols.
-func (s *side) countRequeues(key string) (failures, others int) {
-	for _, requeue := range s.requeues[key] {
-		if requeue == "amqp10 fail" || requeue == "amqp10 abandon" {
-			failures++
-		} else if !strings.HasPrefix(requeue, "amqp10") {
-			others++
-		}
-	}
-	return failures, others
 }
 
 // mark publishes a marker, and returns a reading that ends with it.

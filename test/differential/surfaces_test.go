@@ -18,7 +18,7 @@ var surfaces = []struct {
 	name  string
 	write func(*generator)
 }{{"metrics", everyMetric}, {"events", everyEvent}, {"links", linkEvents}, {"management", everyRequest10}, {"refusals", refusalsHTTP}, {"fields", everyField},
-	{"rows", showRows}}
+	{"rows", showRows}, {"conversions", everyConversion}, {"counts", everyCount}}
 
 // everyRequest10 sends each management request of AMQP 1.0 with each kind of login.
 func everyRequest10(g *generator) {
