@@ -77,6 +77,9 @@ func entryOf(method string, request any) audit.Entry {
 	if m, ok := request.(proto.Message); ok {
 		e.Object = objectOf(m.ProtoReflect())
 	}
+	if r, ok := request.(interface{ GetBinding() *adminv1.Binding }); ok {
+		e.Source = r.GetBinding().GetSource()
+	}
 	if e.VHost, _ = vhostOf(request); strings.HasSuffix(method, "VHost") {
 		e.VHost = e.Object
 	}
@@ -105,8 +108,8 @@ func foundNothing(response any) bool {
 	return false
 }
 
-// removedBy returns how many messages a request has removed, or nil. ctx is from audited. Purges and
-// deletions count themselves, whichever request they are part of.
+// removedBy returns how many messages a request has removed, or nil. ctx is from audited. Purges,
+// deletions and restores count themselves, whichever request they are part of.
 func removedBy(ctx context.Context, request, response any, err error) *audit.Count {
 	if sum := audit.ActorOf(ctx).Removed.Sum(); sum != nil {
 		return sum

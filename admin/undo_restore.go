@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/undo"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -63,6 +64,7 @@ func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.Serv
 	} else if errors.Is(err, undo.ErrOvertaken) || errors.Is(err, undo.ErrWouldDisplace) {
 		err = status.Error(codes.FailedPrecondition, err.Error())
 	}
+	audit.ActorOf(out.Context()).Removed.Add(&audit.Count{Messages: u.totals.Restored})
 	return recordsStatus(cmp.Or(err, u.tell(0))) // tells the counts after a failure too
 }
 

@@ -18,6 +18,7 @@ type Batch struct {
 	Entries []byte
 	Encoder any // for the caller of Writer.Add; nil in a new batch
 
+	stream      string
 	seq, count  uint64
 	first, last time.Time
 	loss        loss // after its entries
@@ -69,6 +70,7 @@ func (l *loss) add(more loss) {
 
 // lane holds the batches that wait for one stream.
 type lane struct {
+	stream    string
 	batches   []*Batch // at least one; all but the last are full
 	bytes     int
 	restarted bool // for the next header
@@ -99,7 +101,7 @@ func (q *backlog) laneOf(tenant string) *lane {
 	}
 	name := q.streamOf(tenant)
 	if q.lanes[name] == nil {
-		q.lanes[name] = new(lane)
+		q.lanes[name] = &lane{stream: name}
 	}
 	q.known[tenant] = q.lanes[name]
 	return q.lanes[name]
@@ -109,7 +111,7 @@ func (q *backlog) laneOf(tenant string) *lane {
 func (q *backlog) open(l *lane, now time.Time) *Batch {
 	if n := len(l.batches); n == 0 || len(l.batches[n-1].Entries) >= q.batchLen {
 		q.begun++
-		l.batches = append(l.batches, &Batch{seq: q.begun, first: now, last: now})
+		l.batches = append(l.batches, &Batch{stream: l.stream, seq: q.begun, first: now, last: now})
 	}
 	return l.batches[len(l.batches)-1]
 }
@@ -162,7 +164,7 @@ func (q *backlog) take(h header) (taken []*record, behind bool) {
 		h.Seq, h.Time, h.Restarted, h.Loss = b.seq, b.last, l.restarted, b.loss
 		taken = append(taken, &record{Stream: name, Header: h.line(), Entries: b.Entries, Count: b.count, seq: b.seq})
 		q.bytes -= len(b.Entries)
-		if *l = (lane{batches: slices.Delete(l.batches, 0, 1), bytes: l.bytes - len(b.Entries)}); len(l.batches) == 0 {
+		if *l = (lane{stream: name, batches: slices.Delete(l.batches, 0, 1), bytes: l.bytes - len(b.Entries)}); len(l.batches) == 0 {
 			delete(q.lanes, name)
 		}
 		behind = behind || l.bytes >= q.batchLen

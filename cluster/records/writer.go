@@ -54,6 +54,7 @@ type Writer struct {
 	mu       sync.Mutex // guards the rest
 	waiting  backlog
 	sealed   []*record // taken from waiting and not stored yet, oldest first
+	tail     tail
 	failures uint64
 	running  bool
 	stats    Stats
@@ -67,12 +68,13 @@ func (s *Store) NewWriter(o WriterOptions) *Writer {
 	w.waiting = backlog{limit: o.Buffer, batchLen: int(min(max(o.MaxBytes/maxShares, maxBatch/8), maxBatch)), streamOf: w.streamOf}
 	if o.Patient {
 		w.load()
+		w.loadTail()
 	}
 	return w
 }
 
 // Add calls encode to append one entry to a batch. The entry counts for the share of tenant, or for
-// the common one if that is empty. Calls of encode do not overlap.
+// the common one if that is empty. encode runs with mu held.
 func (w *Writer) Add(tenant string, now time.Time, encode func(*Batch)) {
 	if w.store.Allowed() != nil {
 		return
@@ -130,6 +132,7 @@ func (w *Writer) run() {
 		w.forgetSaved()
 		w.balanceIfDue(ctx)
 		w.mu.Lock()
+		w.trimTail()
 		more = len(w.waiting.lanes)+len(w.sealed) > 0
 		w.running = more
 		w.mu.Unlock()
@@ -151,10 +154,14 @@ func (w *Writer) pause(ctx context.Context, d time.Duration) bool {
 	return true
 }
 
+// header returns what the headers of all batches of w have in common.
+func (w *Writer) header() header {
+	return header{Node: w.store.opts.NodeID, Name: w.store.opts.NodeName, Start: w.start}
+}
+
 // seal moves the oldest batch of each share to sealed. mu is held.
 func (w *Writer) seal() {
-	o := &w.store.opts
-	taken, behind := w.waiting.take(header{Node: o.NodeID, Name: o.NodeName, Start: w.start})
+	taken, behind := w.waiting.take(w.header())
 	if w.sealed = append(w.sealed, taken...); behind {
 		tasks.Signal(w.hurry)
 	}

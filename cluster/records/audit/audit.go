@@ -1,7 +1,8 @@
 // Package audit keeps the trail of who changed what, and who was refused.
 //
 // Each [Kind] of entry has a size limit of its own, and each user a share of that, so that a flood
-// pushes out only its like. A [Trail] is safe for concurrent use, and adding to it never blocks.
+// pushes out only its like. A [Trail] is safe for concurrent use. Adding to it never waits for
+// another node, and only briefly for the disk.
 package audit
 
 import (
@@ -41,9 +42,10 @@ type Entry struct {
 	Node                    string    `json:"-"` // set by Find
 	Action                  string
 	VHost, Object           string `json:",omitempty"`
+	Source                  string `json:",omitempty"` // the exchange of a binding, whose Object is its destination
 	User, Address, Protocol string `json:",omitempty"`
 	Detail, Error           string `json:",omitempty"`
-	Removed                 *Count `json:",omitempty"` // nil unless the action is one that removes messages
+	Removed                 *Count `json:",omitempty"` // nil unless the action is one that removes or restores messages
 	// Idle marks a request without an effect, which must not push out even its own user's changes.
 	Idle bool `json:"-"`
 }
@@ -62,6 +64,17 @@ func (e *Entry) tenant() string {
 		return "idle " + e.User
 	}
 	return "user " + e.User
+}
+
+// weighty reports whether a client has done something that is not routine.
+func (e *Entry) weighty() bool {
+	return e.Address != "" && (e.Kind == Purge || e.Kind == Delete || e.Kind == Change)
+}
+
+// destructive reports whether a client has removed messages or a binding, even as a routine.
+func (e *Entry) destructive() bool {
+	unbound := e.Kind == Declare && e.Action == "DeleteBinding"
+	return e.Address != "" && (unbound || (e.Removed != nil && e.Removed.Messages > 0))
 }
 
 // Trail is a node's access to the audit trail.
@@ -95,16 +108,21 @@ func (t *Trail) Add(e Entry) {
 		return
 	}
 	e.Error = redact.Passwords(e.Error)
-	for _, s := range []*string{&e.VHost, &e.Object, &e.User, &e.Detail, &e.Error} {
+	for _, s := range []*string{&e.VHost, &e.Object, &e.Source, &e.User, &e.Detail, &e.Error} {
 		*s = (*s)[:min(len(*s), maxText)]
 	}
 	e.Time = time.Now()
 	line, _ := json.Marshal(e) // no field can fail
+	line = append(line, '\n')
 	w := t.Writers[slices.Index(Kinds, e.Kind)]
-	w.Add(e.tenant(), e.Time, func(b *records.Batch) { b.Entries = append(append(b.Entries, line...), '\n') })
-	if e.Address != "" && (e.Kind == Purge || e.Kind == Delete || e.Kind == Change) {
+	if e.weighty() {
 		w.Insist() // it should outlive this node's disk
 	}
+	if !e.Idle && (e.weighty() || e.destructive()) {
+		w.AddLasting(e.tenant(), e.Time, line)
+		return
+	}
+	w.Add(e.tenant(), e.Time, func(b *records.Batch) { b.Entries = append(b.Entries, line...) })
 }
 
 // Refused records a refused login. t may be nil.
@@ -116,13 +134,14 @@ func (t *Trail) Refused(user, address, protocol string, cause error) {
 type Query struct {
 	Kind         Kind
 	VHost, User  string
-	Object       string // a part of it
+	Object       string // a part of it, or of the Source
 	Since, Until time.Time
 	Limit        int // must be positive
 }
 
 func (q *Query) matches(e *Entry) bool {
-	return (q.VHost == "" || e.VHost == q.VHost) && (q.User == "" || e.User == q.User) && strings.Contains(e.Object, q.Object) &&
+	named := strings.Contains(e.Object, q.Object) || strings.Contains(e.Source, q.Object)
+	return (q.VHost == "" || e.VHost == q.VHost) && (q.User == "" || e.User == q.User) && named &&
 		!e.Time.Before(q.Since) && (q.Until.IsZero() || e.Time.Before(q.Until))
 }
 

@@ -120,10 +120,13 @@ func ofExchange(kind Kind, action string, x *meta.Exchange, detail string) Entry
 	return entry(kind, action, x.VHost, x.Name, detail)
 }
 
-func ofBinding(s *meta.State, action string, b *meta.Binding) Entry {
+func ofBinding(s *meta.State, action string, b *meta.Binding) (e Entry) {
 	detail := fmt.Sprintf("from exchange '%s' with key '%s'", b.Source, b.RoutingKey)
 	if b.DestinationKind == meta.ToExchange {
-		return ofExchange(Declare, action, s.Exchange(b.VHost, b.Destination), detail)
+		e = ofExchange(Declare, action, s.Exchange(b.VHost, b.Destination), detail)
+	} else {
+		e = ofQueue(Declare, action, s.Queue(b.VHost, b.Destination), detail)
 	}
-	return ofQueue(Declare, action, s.Queue(b.VHost, b.Destination), detail)
+	e.Source = b.Source
+	return e
 }

@@ -621,7 +621,7 @@ type AuditEntry struct {
 	Detail string `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Empty if the action succeeded.
 	Error string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
-	// Messages that the action has removed, even if undo keeps them. Not set for an action that removes none by its nature.
+	// Messages that the action has removed, even if undo keeps them, or that RestoreKept has brought back. Not set for other actions.
 	Messages *uint64 `protobuf:"varint,12,opt,name=messages,proto3,oneof" json:"messages,omitempty"`
 	// Whether there may have been more, because a queue could not be asked.
 	Uncounted     bool `protobuf:"varint,13,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
