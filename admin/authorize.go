@@ -65,7 +65,7 @@ func (s *Server) check(c *caller, method string, request any) error {
 	}
 	// an empty list would suggest that the vhost exists
 	if strings.HasPrefix(path.Base(method), "List") && state.VHost(vhost) == nil {
-		return toStatus(noVHost(vhost))
+		return toStatus(fmt.Errorf("%w%s", noVHost(vhost), deletedVHostHint(c, method)))
 	}
 	return nil
 }

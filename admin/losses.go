@@ -70,8 +70,13 @@ func (svc *lossService) ListLosses(ctx context.Context, r *adminv1.ListLossesReq
 	case fromPeer(ctx):
 		return &adminv1.ListLossesResponse{Entries: losses.Encode(nil, svc.broker.Records().Losses().Recent(lossQuery(r))...)}, nil
 	}
+	began := time.Now()
 	report, gaps := svc.collect(ctx, r, lossReadTime)
-	out := svc.show(ctx, report, step, func(*losses.Entry) bool { return !r.GetWithoutRestores() })
+	entries := svc.judge(ctx, report)
+	if !r.GetWithoutRestores() && slices.ContainsFunc(gaps, func(g *adminv1.RecordGap) bool { return g.Node != "" }) {
+		entries = svc.undo.withUnlisted(ctx, entries, lossQuery(r), began)
+	}
+	out := svc.show(ctx, entries, step, func(*losses.Entry) bool { return !r.GetWithoutRestores() })
 	out.Gaps = gaps
 	return out, nil
 }
@@ -84,7 +89,7 @@ func (svc *lossService) recent(ctx context.Context, localOnly bool) []*adminv1.L
 	} else {
 		report, _ = svc.collect(ctx, r, PeerTimeout) // other checks report what causes the gaps
 	}
-	return svc.show(ctx, report, 0, func(e *losses.Entry) bool { return !localOnly && e.Status == losses.Unexpected }).Losses
+	return svc.show(ctx, svc.judge(ctx, report), 0, func(e *losses.Entry) bool { return !localOnly && e.Status == losses.Unexpected }).Losses
 }
 
 func lossQuery(r *adminv1.ListLossesRequest) losses.Query {
@@ -133,7 +138,7 @@ func (svc *lossService) collect(ctx context.Context, r *adminv1.ListLossesReques
 		gaps = append(gaps, &adminv1.RecordGap{To: timestamppb.Now(), Node: node, Reason: text(reason)})
 	}
 	for _, node := range silent {
-		gap(node, "the node does not answer, and may not have stored its latest losses")
+		gap(node, "the node does not answer, and may not have stored its latest losses; undo may keep their messages all the same (brokerctl undo list --all-vhosts)")
 	}
 	if err := cmp.Or(all.err, ledger.Stats().Err); err != nil {
 		gap("", err.Error())
@@ -143,19 +148,24 @@ func (svc *lossService) collect(ctx context.Context, r *adminv1.ListLossesReques
 	return all.Report, gaps
 }
 
-// show sums up what the caller may see of a report. It adds the restores of the sums that offer accepts.
-func (svc *lossService) show(ctx context.Context, report losses.Report, step time.Duration, offer func(*losses.Entry) bool) *adminv1.ListLossesResponse {
+// judge returns what the caller may see of a report, latest first.
+func (svc *lossService) judge(ctx context.Context, report losses.Report) []*losses.Entry {
+	return report.Judge(svc.broker.State(), callerOf(ctx).visible(monitoring))
+}
+
+// show sums up the result of judge. It adds the restores of the sums that offer accepts.
+func (svc *lossService) show(ctx context.Context, entries []*losses.Entry, step time.Duration, offer func(*losses.Entry) bool) *adminv1.ListLossesResponse {
 	c, speller := callerOf(ctx), losses.Speller{State: svc.broker.State()}
-	entries := report.Judge(speller.State, c.visible(monitoring))
 	sums := losses.Sum(entries)
 	out := &adminv1.ListLossesResponse{Truncated: len(sums) > maxListedLosses, Points: lossPoints(entries, step)}
 	var offered []shownLoss
 	for _, e := range sums[:min(len(sums), maxListedLosses)] {
+		cause := e.Explanation()
 		if !c.has(monitoring) {
 			e.Keys, e.Clients = svc.readableKeys(ctx, e), nil
 		}
 		l := &adminv1.LostMessages{Vhost: text(e.VHost.Name), Kind: e.Kind, Name: text(e.Name), Reason: e.Reason, Status: e.Status.String(), Messages: e.Messages,
-			First: timestamppb.New(e.First), Last: timestamppb.New(e.Last), Cause: text(e.Cause), NearestBinding: text(speller.Nearest(e)),
+			First: timestamppb.New(e.First), Last: timestamppb.New(e.Last), Cause: text(cause), NearestBinding: text(speller.Nearest(e)),
 			RoutingKeys: texts(slices.Clone(e.Keys))}
 		for _, client := range e.Clients {
 			l.Clients = append(l.Clients, text(client.String()))
@@ -166,6 +176,12 @@ func (svc *lossService) show(ctx context.Context, report losses.Report, step tim
 		}
 	}
 	svc.undo.offerRestores(ctx, offered, entries)
+	var offers []timedOffer
+	for _, l := range out.Losses {
+		r := l.Restore.GetRequest()
+		offers = append(offers, timedOffer{l.Restore, r.GetSince(), r.GetUntil()})
+	}
+	svc.undo.offerBursts(ctx, offers)
 	return out
 }
 
@@ -204,4 +220,14 @@ func lossPoints(entries []*losses.Entry, step time.Duration) (points []*adminv1.
 		}
 	}
 	return points
+}
+
+// deletedVHostHint tells a caller who looks for the messages of a missing vhost where they are listed,
+// if it may see them there.
+func deletedVHostHint(c *caller, method string) string {
+	seeks := method == adminv1.LossService_ListLosses_FullMethodName || method == adminv1.UndoService_ListKept_FullMethodName
+	if !seeks || !c.has(monitoring) {
+		return ""
+	}
+	return "; if it was deleted, undo keeps nothing of it, and brokerctl losses without --vhost lists what it held"
 }

@@ -98,11 +98,13 @@ func (svc *undoService) ruledOut(ctx context.Context, e *losses.Entry) string {
 	case e.Status == losses.Restored:
 		return "undo has brought them back"
 	case e.VHost.Name == "":
-		return "undo keeps nothing of a deleted virtual host"
+		return "undo keeps nothing of a deleted virtual host, so only a backup can have them"
 	case neverKept[e.Reason] != "":
 		return neverKept[e.Reason]
 	case e.Name == losses.Temporaries:
 		return notForTemporaries
+	case ofMQTT(e):
+		return "undo keeps nothing of MQTT sessions and shared subscriptions"
 	case e.Name == losses.Others:
 		return "they are of many queues: see brokerctl undo list --all-vhosts"
 	case e.Kind == losses.Exchange && e.Reason != undo.Deleted:
@@ -113,7 +115,13 @@ func (svc *undoService) ruledOut(ctx context.Context, e *losses.Entry) string {
 	return ""
 }
 
-const notForTemporaries = "undo keeps nothing of exclusive, auto-delete, server-named and MQTT queues"
+// ofMQTT goes by the name, so that the answer is the same whether or not the queue exists now.
+func ofMQTT(e *losses.Entry) bool {
+	role := (&meta.Queue{Name: e.Name}).Role()
+	return undo.NameOfLoss(e.Source).Kind() == undo.KindQueue && (role == meta.RoleSession || role == meta.RoleShared)
+}
+
+const notForTemporaries = "undo keeps nothing of exclusive, auto-delete and server-named queues"
 
 // backlogOfBins is what the bins had yet to store at one time. It is taken before they are searched,
 // so that no message is missed in both places.
@@ -185,7 +193,7 @@ func (svc *undoService) whyNotKept(e *losses.Entry, pending backlogOfBins) strin
 	q := s.Queue(e.VHost.Name, n.Queue)
 	if q == nil || q.IsStream() {
 		if e.Status == losses.Routine {
-			return "the queue was temporary, and undo has nothing of it"
+			return "the queue was exclusive or auto-delete, or it had x-expires and undo has nothing of it"
 		}
 		return "undo was off at that time, or they were erased by --forever, by undo erase or for their age"
 	}

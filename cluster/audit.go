@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -48,6 +49,11 @@ func (rs *Records) auditProposal(ctx context.Context, user string, before *meta.
 	held, _ := ctx.Value(doomedKey{}).(doomed)
 	if _, ok := c.(meta.RemoveNode); ok {
 		held = uncounted(before.QueuesDeletedBy(c))
+	}
+	for id, count := range held {
+		if count.Messages > 0 {
+			rs.blame(before.QueueByID(id), queue.ExitDeleted, by)
+		}
 	}
 	e := audit.Describe(before, c, r.Created || uncertain)
 	e.Removed = held.sum()

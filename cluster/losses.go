@@ -114,10 +114,17 @@ func explainLoss(s *meta.State, q *meta.Queue, set *policy.Settings, how queue.E
 		}
 	case queue.ExitPurged, queue.ExitRemoved, queue.ExitDeleted:
 		from.Status, leftover = losses.Requested, true
-		if from.VHost.Name == "" {
+		switch {
+		case from.VHost.Name == "" && q.IsStream():
+			from.Cause = fmt.Sprintf("the stream was deleted with its virtual host '%s'", q.VHost)
+		case from.VHost.Name == "":
 			from.Cause = fmt.Sprintf("its virtual host '%s' was deleted", q.VHost)
-		} else if q.IsStream() {
+		case q.IsStream():
 			from.Cause = losses.StreamDeleted
+		case how == queue.ExitDeleted && q.Role() == meta.RoleSession:
+			from.Cause = fmt.Sprintf("the MQTT session of '%s' was discarded, for example by a clean start", q.SessionOf())
+		case how == queue.ExitDeleted && q.Role() == meta.RoleShared:
+			from.Cause = "the shared MQTT subscription has ended"
 		}
 	case queue.ExitQueueExpired:
 		cause("expires", set.Expires)

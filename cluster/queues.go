@@ -261,9 +261,6 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 	}
 	ctx := context.WithValue(a.broker.tasks.Context(), foreverKey{}, a.context().Value(foreverKey{}))
 	messages, err = a.broker.deleter.deleteNow(audit.WithActor(ctx, a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
-	if messages > 0 {
-		a.broker.records.blame(q, queue.ExitDeleted, a.actor())
-	}
 	return messages, a.broker.finder.queueError(err, r)
 }
 

@@ -193,3 +193,28 @@ func TestTenantsSeeOnlyTheirLosses(t *testing.T) {
 		c.settlesAt(c.lossesAt(c.Nodes[0].Admin()), all...)
 	})
 }
+
+func TestEachDeletionNamesItsCauseAndClient(t *testing.T) {
+	withSmallRecords(t, 1, func(c *three, t *testing.T) {
+		ch, admin, session := c.channel(t, 0), c.Nodes[0].Admin(), meta.SessionQueue("dev", 1)
+		for name, args := range map[string]amqp.Table{session: nil, "log": {"x-queue-type": "stream"}} {
+			ch.declare(name, args)
+			ch.send("", name, nil, "1")
+		}
+		orPanic(admin.DeleteMQTTSession(t.Context(), &adminv1.DeleteMQTTSessionRequest{Vhost: "/", ClientId: "dev"}))
+		c.settlesAt(c.lossesAt(admin), session+" deleted 1 routine the MQTT session of 'dev' was discarded, for example by a clean start local")
+		here := &adminv1.ListLossesRequest{Vhost: "/"}
+		if note := orPanic(admin.ListLosses(t.Context(), here)).Losses[0].RestoreNote; !strings.Contains(note, "MQTT sessions") {
+			t.Errorf("there is no restore because %q", note)
+		}
+
+		c.addAnn(".*")
+		orPanic(admin.DeleteVHost(t.Context(), &adminv1.DeleteVHostRequest{Name: "/"}))
+		c.settlesAt(c.lossesAt(admin), "log deleted 1 requested the stream was deleted with its virtual host '/' local")
+		_, err := admin.ListLosses(t.Context(), here)
+		c.failsWith(err, "if it was deleted")
+		ann := orPanic(c.node(0).Broker().AuthenticateExternal("ann", true))
+		_, err = adminv1.NewLossServiceClient(c.node(0).Admin().As(ann, "test")).ListLosses(t.Context(), here)
+		c.failsWith(err, "refused for user")
+	})
+}

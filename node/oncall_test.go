@@ -271,3 +271,26 @@ func TestDelayedBacklogIsShown(t *testing.T) {
 		}
 	})
 }
+
+func TestARemovedBindingShowsWithoutALoss(t *testing.T) {
+	withSmallRecords(t, 1, func(c *three, t *testing.T) {
+		ch, admin := c.channel(t, 0), c.Nodes[0].Admin()
+		for _, name := range []string{"ship", "bill"} {
+			ch.declare(name, nil)
+			ch.bind(name, "order.*", "amq.topic")
+		}
+		orPanic(0, ch.QueueUnbind("ship", "order.*", "amq.topic", nil))
+		orPanic(admin.DeleteBinding(t.Context(), &adminv1.DeleteBindingRequest{Binding: &adminv1.Binding{Vhost: "/", Source: "amq.topic",
+			Destination: "bill", DestinationType: adminv1.DestinationType_DESTINATION_TYPE_QUEUE, RoutingKey: "order.*"}}))
+		c.settlesAt(func() (lines []string) {
+			for _, e := range orPanic(admin.GetAudit(t.Context(), &adminv1.GetAuditRequest{Object: "amq.topic"})).GetEntries() {
+				lines = append(lines, e.Action+" "+e.Object)
+			}
+			return lines
+		}, "DeclareBinding ship", "DeclareBinding bill", "DeleteBinding ship", "DeleteBinding bill")
+		ch.bind("bill", "order.*", "amq.topic")
+		c.wantChanges("removed_bindings", "the binding from exchange 'amq.topic' to queue 'ship' with key 'order.*' was removed")
+		orPanic(ch.QueueDelete("ship", false, false, false))
+		c.wantChanges("removed_bindings")
+	})
+}

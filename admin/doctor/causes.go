@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/changes"
 	"github.com/brokerd/brokerd/cluster/records/losses"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -109,7 +110,7 @@ func (f *causeFinder) ofQueue(q *adminv1.Queue, why string, rights bool) causeLi
 		list = append(list, f.ofReaders(vhost, name)...)
 	}
 	if (why == "" || why == whyUnused) && TrendOf(q).GetIncoming() == 0 && q.GetMessagesReady() == 0 {
-		list = append(list, f.ofInflow(vhost, name)...)
+		list = append(list, f.ofInflow(vhost, meta.ToQueue, name)...)
 	}
 	return list
 }

@@ -88,19 +88,21 @@ func (f *causeFinder) ofLetters(vhost, name string, keys []string) causeList {
 	return f.ofRoute(vhost, *set.DeadLetterExchange, keys)
 }
 
-// ofInflow returns the removals of the bindings that a queue still lacks.
-func (f *causeFinder) ofInflow(vhost, name string) causeList {
+// ofInflow returns the removals of the bindings that a queue or an exchange still lacks.
+func (f *causeFinder) ofInflow(vhost string, kind meta.DestinationKind, name string) causeList {
 	return f.unbound(vhost, func(b *meta.Binding) bool {
-		if b.DestinationKind != meta.ToQueue || b.Destination != name {
-			return false
-		}
-		for now := range f.broker.State().BindingsTo(vhost, meta.ToQueue, name) {
-			if now.Source == b.Source && now.RoutingKey == b.RoutingKey {
-				return false
-			}
-		}
-		return true
+		return b.DestinationKind == kind && b.Destination == name && !boundAgain(f.broker.State(), b)
 	})
+}
+
+// boundAgain reports whether a removed binding exists, with any arguments.
+func boundAgain(s *meta.State, b *meta.Binding) bool {
+	for now := range s.BindingsTo(b.VHost, b.DestinationKind, b.Destination) {
+		if now.Source == b.Source && now.RoutingKey == b.RoutingKey {
+			return true
+		}
+	}
+	return false
 }
 
 // unbound returns the removals of the bindings that matter.

@@ -144,6 +144,7 @@ var checks = []struct {
 	{"waiting_dead_letters", false, (*diagnosis).waitingLetters, "dead letters and due messages that their target queues do not take"},
 	{"lost_messages", true, (*diagnosis).lostMessages, "unexpected losses of the last ten minutes, with their cause"},
 	{"unroutable_messages", false, (*diagnosis).unroutable, "messages that reached no queue in the last ten minutes"},
+	{"removed_bindings", true, (*diagnosis).removedBindings, "a durable queue or exchange that has lost a binding in the last hour"},
 	{"slow_nodes", true, (*diagnosis).slowNodes, "a node whose disk, network or CPU is clearly slower than that of the others"},
 	{"alarms", false, (*diagnosis).alarms, "a resource alarm in force"},
 	{"quotas", true, (*diagnosis).quotas, "a quota that is reached, or nearly so"},

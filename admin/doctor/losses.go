@@ -59,7 +59,11 @@ func restoreRemedy(l *adminv1.LostMessages) string {
 	if note != "" {
 		note = " (" + note + ")"
 	}
-	return fmt.Sprintf("; once the cause is gone, bring back %d messages%s: %s", r.GetMessages(), note, r.GetCommand())
+	text := fmt.Sprintf("; once the cause is gone, bring back %d messages%s: %s", r.GetMessages(), note, r.GetCommand())
+	if bursts := r.GetBursts(); len(bursts) > 0 {
+		text += fmt.Sprintf(" or only the %d of the latest burst: %s", bursts[0].GetMessages(), bursts[0].GetCommand())
+	}
+	return text
 }
 
 func lossDetails(l *adminv1.LostMessages) (s string) {

@@ -14,7 +14,7 @@ const standbyLag = 30 * time.Second
 // servingChecks apply only to a cluster that serves. A standby has no consumers, running links or
 // transient exchanges, and its backlogs are the primary's concern.
 var servingChecks = []string{"unbounded_queues", "queues_without_consumers", "paused_queues", "rate_limited_queues",
-	"looping_messages", "waiting_dead_letters",
+	"looping_messages", "waiting_dead_letters", "removed_bindings",
 	"full_queues", "missing_dead_letter_exchange", "stream_lag", "mqtt_store", "stuck_links", "disabled_links"}
 
 func (d *diagnosis) standby() {

@@ -11,7 +11,7 @@
 // time (claim.go). The bins give way when a disk or a vhost's quota runs short (space.go).
 //
 // A deleted delaying exchange leaves a shelf too (delayed.go). A deleted stream gets a bin of its own
-// (stream.go). find.go tells which kept messages belong to a loss.
+// (stream.go). find.go tells which kept messages belong to a loss, and burst.go divides them by time.
 //
 // The package checks no rights. All methods of Bins are safe for concurrent use.
 package undo

@@ -46,6 +46,11 @@ func (b *Bins) NewFinder(entries []*losses.Entry) *Finder {
 	return f
 }
 
+// binsOf returns a new list of the bins that a name has for some reasons.
+func (f *Finder) binsOf(n Name, reasons []string) []bin {
+	return slices.DeleteFunc(slices.Clone(f.bins[n]), func(v bin) bool { return !slices.Contains(reasons, v.reason()) })
+}
+
 // neighbours describes the other losses that go to the same bins as one.
 type neighbours struct {
 	justBefore bool      // one is too close to allow for clocks that differ
@@ -87,7 +92,7 @@ func (f *Finder) Find(ctx context.Context, loss *losses.Entry) (Found, error) {
 	if !near.next.IsZero() {
 		s.Until = near.next.Truncate(time.Millisecond).Add(-time.Millisecond)
 	}
-	bins := slices.DeleteFunc(slices.Clone(f.bins[NameOfLoss(loss.Source)]), func(v bin) bool { return !slices.Contains(s.Reasons, v.reason()) })
+	bins := f.binsOf(NameOfLoss(loss.Source), s.Reasons)
 	found, err := f.b.count(ctx, bins, s)
 	if err != nil || found.Messages >= missing {
 		return found, err

@@ -74,3 +74,60 @@ func TestALossSelectsItsOwnMessages(t *testing.T) {
 		w.equal(n.Queue, w.offered(loss, before, loss), "[a b]")
 	})
 }
+
+func TestPausesDivideBursts(t *testing.T) {
+	inWorld(t, func(w *world) {
+		n, began := w.declare("/", "jobs"), time.Now()
+		var found []Found
+		sizes := func(since time.Time) (list []uint64) {
+			var err error
+			found, err = w.NewFinder(nil).Bursts(w.t.Context(), n, Selection{Reasons: Reasons, Since: since, Until: time.Now()})
+			testmust.Succeed(w.t, err)
+			for _, burst := range found {
+				list = append(list, burst.Messages)
+			}
+			return list
+		}
+		w.keep(n, "rejected", "a")
+		pass(3 * time.Second)
+		w.equal("one burst", sizes(began), "[]")
+		w.keep(n, "rejected", "b c")
+		pass(time.Minute)
+		w.keep(n, "rejected", "d")
+		pass(3 * time.Second) // too short for what follows
+		for range 10 {
+			for _, reason := range []string{"rejected", "expired"} {
+				w.keep(n, reason, "e")
+				pass(1500 * time.Millisecond)
+			}
+		}
+		pass(time.Second)
+		late := time.Now()
+		w.keep(n, "expired", "f g h")
+		w.equal("a period that begins within a burst", sizes(late.Add(-5*time.Second)), "[3 2]")
+		w.equal("the last three", sizes(began), "[3 21 2]")
+
+		found[1].Match = everything.Match
+		testmust.Succeed(w.t, w.Restore(w.t.Context(), n, found[1].Selection, confirmAll))
+		w.equal("what a restore leaves", w.contents(n), "[a b c f g h]")
+		w.equal("after it", sizes(began), "[3 2 1]")
+	})
+}
+
+func TestUnlistedCountsNoListedLoss(t *testing.T) {
+	inWorld(t, func(w *world) {
+		n, began := w.declare("/", "pay"), time.Now()
+		listed := lossNow(n, "purged", 2)
+		unlisted := func() []*losses.Entry {
+			return w.NewFinder([]*losses.Entry{listed}).Unlisted(w.t.Context(), anyName, began, time.Now())
+		}
+		pass(time.Minute)
+		w.keep(n, "purged", "stored late")
+		w.equal("entries", len(unlisted()), 0)
+		w.keep(n, Deleted, "a b c")
+		found := unlisted()
+		w.equal("entries", len(found), 1)
+		w.equal("messages", found[0].Messages, 3)
+		w.equal("the offer", w.offered(found[0], listed, found[0]), "[a b c]")
+	})
+}

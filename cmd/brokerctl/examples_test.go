@@ -314,6 +314,11 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	if diagnosing.MatchString(path) {
 		n.must(t, "losses", "intend", "--exchange", "*")
 		n.must(t, "losses", "intend", "--queue", "*")
+		for _, other := range e.nodes { // forget the bindings of earlier examples
+			b := other.node.Broker()
+			testwait.Until(t, other.name+" has caught up", func() bool { return b.Cluster().CatchUp(t.Context()) == nil })
+			b.Records().Changes().Reset()
+		}
 	}
 	if linked.MatchString(path) {
 		e.link(t)

@@ -192,3 +192,55 @@ func TestWiderUndoWaitsForTheEndOfAnUpgrade(t *testing.T) {
 		}
 	})
 }
+
+func TestTheLatestBurstIsOfferedAlone(t *testing.T) {
+	withUndo(t, 1, func(t *testing.T, _ *testcluster.Cluster, v *victim) {
+		v.policy(`{"dead-letter-exchange": "missing"}`)
+		for _, burst := range []int{2, 4} {
+			for range burst {
+				d, _, err := v.ch.Get(v.name, false)
+				testmust.Succeed(t, err)
+				testmust.Succeed(t, d.Reject(false))
+			}
+			time.Sleep(20 * time.Second)
+		}
+		l := v.loss("dead-letter-unroutable", 6, "")
+		if len(l.Clients) != 1 || !strings.Contains(l.Cause, "rejected") || len(l.Restore.Bursts) != 2 {
+			t.Fatalf("want the consumer, its rejections and two bursts in %v", l)
+		}
+		latest := l.Restore.Bursts[0]
+		kept := must(v.n.Admin().ListKept(t.Context(), &adminv1.ListKeptRequest{}))
+		findings := must(v.n.Admin().Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"lost_messages"}}))
+		if !strings.Contains(kept.String(), latest.Command) || !strings.Contains(findings.String(), latest.Command) {
+			t.Errorf("want %q in %v and in %v", latest.Command, kept, findings)
+		}
+		must(v.restore(latest.Request))
+		v.expect(2, 3, 4, 5)
+		v.soon("RestoreKept 4;", func() string { return v.audited("purge") })
+	})
+}
+
+// audited describes the queue's entries of one kind in the audit trail.
+func (v *victim) audited(kind string) (all string) {
+	r, _ := v.n.Admin().GetAudit(v.t.Context(), &adminv1.GetAuditRequest{Kind: kind, Object: v.name}) // it may have no leader yet
+	for _, e := range r.GetEntries() {
+		all += fmt.Sprint(e.Action, " ", e.GetMessages(), ";")
+	}
+	return all
+}
+
+func TestADeletionIsKnownAfterAKill(t *testing.T) {
+	testwait.Long(t)
+	withUndo(t, 3, func(t *testing.T, c *testcluster.Cluster, first *victim) {
+		first.purge() // creates the group of records
+		v := newVictim(t, c, c.Nodes[2], "pay", "quorum", 5)
+		time.Sleep(time.Minute)
+		must(v.ch.QueueDelete(v.name, false, false, false))
+		c.Nodes[2].Kill()
+		v.n = c.Nodes[0]
+		v.loss("deleted", 5, "")
+		testmust.Succeed(t, c.Nodes[2].Start())
+		c.AwaitLinks()
+		v.soon("DeleteQueue 5;", func() string { return v.audited("delete") })
+	})
+}

@@ -159,6 +159,29 @@ test('a loss names its virtual host, and leads to the restore of only its messag
   await page.getByText('in virtual host depot').waitFor()
 })
 
+test('the latest burst is restored alone', async () => {
+  await fill('depot', 'letters', 'ab')
+  await take('depot/letters', 1, 'ack')
+  const { last } = await stored('depot/letters', 'acknowledged', 1)
+  await eventually(() => assert.ok(Date.now() > last + 3000))
+  await take('depot/letters', 1, 'ack')
+  await stored('depot/letters', 'acknowledged', 2)
+  await visit('queues/depot/letters')
+  const latest = dialog().getByLabel('the latest burst')
+  await eventually(async () => { // a listing that takes too long has no bursts
+    await page.reload()
+    await press('Restore', row(/acknowledged 2/))
+    await dialog().waitFor()
+    assert.ok(await latest.isVisible())
+  })
+  await latest.check()
+  await dialog().getByText('This brings back 1 message').waitFor()
+  await page.screenshot({ path: '../../dist/page/oncall-burst.png', animations: 'disabled' })
+  await press('Restore', dialog())
+  await dialog().waitFor({ state: 'detached' })
+  await holds('depot/letters', 'b')
+})
+
 test('queues that were deleted elsewhere are found and restored', async () => {
   for (const [vhost, queue, letters] of [['shop', 'returns', 'xy'], ['depot', 'empty', '']]) {
     await fill(vhost, queue, letters)

@@ -34,9 +34,13 @@ func showOffer(o *adminv1.RestoreOffer) any {
 		}
 		return t.AsTime().UnixMilli()
 	}
+	bursts := []any{}
+	for _, b := range o.GetBursts() {
+		bursts = append(bursts, showOffer(b))
+	}
 	r := o.GetRequest()
 	return obj("vhost", r.GetVhost(), "name", r.GetName(), "kind", r.GetKind(), "reasons", r.GetReasons(),
-		"since", millis(r.GetSince()), "until", millis(r.GetUntil()), "messages", o.GetMessages(), "command", o.GetCommand())
+		"since", millis(r.GetSince()), "until", millis(r.GetUntil()), "messages", o.GetMessages(), "command", o.GetCommand(), "bursts", bursts)
 }
 
 func listKept(c *call) (any, error) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 )
@@ -31,10 +32,14 @@ type Report map[uint64]*Entry
 // Add adds the entries that are new, or newer.
 func (r Report) Add(entries ...Entry) {
 	for _, e := range entries {
-		if old := r[e.ID]; old == nil || e.Messages > old.Messages || len(e.Clients) > len(old.Clients) {
+		if old := r[e.ID]; old == nil || e.newerThan(old) {
 			r[e.ID] = &e
 		}
 	}
+}
+
+func (e *Entry) newerThan(old *Entry) bool {
+	return cmp.Or(cmp.Compare(e.Messages, old.Messages), cmp.Compare(len(e.Clients), len(old.Clients)), e.Last.Compare(old.Last)) > 0
 }
 
 // Stored reads what all nodes have stored. After an error the report has a part of it.
@@ -88,11 +93,23 @@ func Sum(entries []*Entry) []*Entry {
 		}
 	}
 	for _, sum := range sums {
-		for _, e := range blamed[deed(sum)] {
-			if e.First.Sub(sum.Last) < records.ClockSkew && sum.First.Sub(e.Last) < records.ClockSkew {
+		did, skew := deed(sum), records.ClockSkew
+		if sum.Reason == queue.ExitNoTarget.String() { // letters die in other ways too, so the times must agree
+			did.Reason, skew = queue.ExitRejected.String(), creditSkew
+		}
+		for _, e := range blamed[did] {
+			if e.First.Sub(sum.Last) < skew && sum.First.Sub(e.Last) < skew {
 				sum.Clients = sample(sum.Clients, e.Clients...)
 			}
 		}
 	}
 	return slices.SortedFunc(maps.Values(sums), func(a, b *Entry) int { return cmp.Or(cmp.Compare(a.Status, b.Status), latestFirst(a, b)) })
+}
+
+// Explanation returns the cause of a result of Sum, with what its clients have to do with it.
+func (e *Entry) Explanation() string {
+	if e.Reason == queue.ExitNoTarget.String() && len(e.Clients) > 0 {
+		return e.Cause + "; consumers rejected messages at that time"
+	}
+	return e.Cause
 }

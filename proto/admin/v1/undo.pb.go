@@ -303,7 +303,9 @@ type RestoreOffer struct {
 	// How many messages it would bring back now.
 	Messages uint64 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
 	// The same as a command line for a POSIX shell.
-	Command       string `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
+	Command string `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
+	// If pauses divide the messages into bursts, the restores of the last three, latest first.
+	Bursts        []*RestoreOffer `protobuf:"bytes,4,rep,name=bursts,proto3" json:"bursts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -357,6 +359,13 @@ func (x *RestoreOffer) GetCommand() string {
 		return x.Command
 	}
 	return ""
+}
+
+func (x *RestoreOffer) GetBursts() []*RestoreOffer {
+	if x != nil {
+		return x.Bursts
+	}
+	return nil
 }
 
 // KeptGap counts the messages of a queue that are missing for one cause.
@@ -796,11 +805,12 @@ const file_proto_admin_v1_undo_proto_rawDesc = "" +
 	"\x05vhost\x18\t \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04kind\x18\n" +
 	" \x01(\tR\x04kind\x128\n" +
-	"\arestore\x18\v \x01(\v2\x1e.brokerd.admin.v1.RestoreOfferR\arestore\"\x84\x01\n" +
+	"\arestore\x18\v \x01(\v2\x1e.brokerd.admin.v1.RestoreOfferR\arestore\"\xbc\x01\n" +
 	"\fRestoreOffer\x12>\n" +
 	"\arequest\x18\x01 \x01(\v2$.brokerd.admin.v1.RestoreKeptRequestR\arequest\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\x04R\bmessages\x12\x18\n" +
-	"\acommand\x18\x03 \x01(\tR\acommand\"\xab\x01\n" +
+	"\acommand\x18\x03 \x01(\tR\acommand\x126\n" +
+	"\x06bursts\x18\x04 \x03(\v2\x1e.brokerd.admin.v1.RestoreOfferR\x06bursts\"\xab\x01\n" +
 	"\aKeptGap\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1a\n" +
@@ -870,21 +880,22 @@ var file_proto_admin_v1_undo_proto_depIdxs = []int32{
 	9,  // 4: brokerd.admin.v1.Kept.expires:type_name -> google.protobuf.Timestamp
 	3,  // 5: brokerd.admin.v1.Kept.restore:type_name -> brokerd.admin.v1.RestoreOffer
 	5,  // 6: brokerd.admin.v1.RestoreOffer.request:type_name -> brokerd.admin.v1.RestoreKeptRequest
-	9,  // 7: brokerd.admin.v1.KeptGap.last:type_name -> google.protobuf.Timestamp
-	9,  // 8: brokerd.admin.v1.RestoreKeptRequest.since:type_name -> google.protobuf.Timestamp
-	9,  // 9: brokerd.admin.v1.RestoreKeptRequest.until:type_name -> google.protobuf.Timestamp
-	10, // 10: brokerd.admin.v1.RestoreKeptRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	0,  // 11: brokerd.admin.v1.UndoService.ListKept:input_type -> brokerd.admin.v1.ListKeptRequest
-	5,  // 12: brokerd.admin.v1.UndoService.RestoreKept:input_type -> brokerd.admin.v1.RestoreKeptRequest
-	7,  // 13: brokerd.admin.v1.UndoService.EraseKept:input_type -> brokerd.admin.v1.EraseKeptRequest
-	1,  // 14: brokerd.admin.v1.UndoService.ListKept:output_type -> brokerd.admin.v1.ListKeptResponse
-	6,  // 15: brokerd.admin.v1.UndoService.RestoreKept:output_type -> brokerd.admin.v1.RestoreKeptResponse
-	8,  // 16: brokerd.admin.v1.UndoService.EraseKept:output_type -> brokerd.admin.v1.EraseKeptResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	3,  // 7: brokerd.admin.v1.RestoreOffer.bursts:type_name -> brokerd.admin.v1.RestoreOffer
+	9,  // 8: brokerd.admin.v1.KeptGap.last:type_name -> google.protobuf.Timestamp
+	9,  // 9: brokerd.admin.v1.RestoreKeptRequest.since:type_name -> google.protobuf.Timestamp
+	9,  // 10: brokerd.admin.v1.RestoreKeptRequest.until:type_name -> google.protobuf.Timestamp
+	10, // 11: brokerd.admin.v1.RestoreKeptRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	0,  // 12: brokerd.admin.v1.UndoService.ListKept:input_type -> brokerd.admin.v1.ListKeptRequest
+	5,  // 13: brokerd.admin.v1.UndoService.RestoreKept:input_type -> brokerd.admin.v1.RestoreKeptRequest
+	7,  // 14: brokerd.admin.v1.UndoService.EraseKept:input_type -> brokerd.admin.v1.EraseKeptRequest
+	1,  // 15: brokerd.admin.v1.UndoService.ListKept:output_type -> brokerd.admin.v1.ListKeptResponse
+	6,  // 16: brokerd.admin.v1.UndoService.RestoreKept:output_type -> brokerd.admin.v1.RestoreKeptResponse
+	8,  // 17: brokerd.admin.v1.UndoService.EraseKept:output_type -> brokerd.admin.v1.EraseKeptResponse
+	15, // [15:18] is the sub-list for method output_type
+	12, // [12:15] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_undo_proto_init() }

@@ -37,7 +37,8 @@ var LossesCommand = Verb{
 	Use: "losses", Short: "Show the messages that reached neither a consumer nor a dead-letter queue, and why",
 	Columns: lossColumns.Names(),
 	Long: "losses covers all virtual hosts or that of --vhost, and deleted queues too. Only unexpected losses give warnings.\n" +
-		"Below the table, each loss has the command that brings its messages back, or the reason why there is none.",
+		"Below the table, each loss has the command that brings its messages back, or the reason why there is none.\n" +
+		"If they were lost in several bursts, each of the last three also has a command of its own.",
 	Example: "brokerctl losses --queue audit --since 7d",
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("since", "24h", "from this time on: a date, RFC 3339, or an age")
@@ -48,19 +49,32 @@ var LossesCommand = Verb{
 	Verbs: []Verb{lossesIntend},
 }
 
-func lossAdvice(l *adminv1.LostMessages) (text, command string) {
+func lossAdvice(l *adminv1.LostMessages) (string, *adminv1.RestoreOffer) {
 	r, note := l.GetRestore(), l.GetRestoreNote()
-	kind := cmp.Or(r.GetRequest().GetKind(), l.GetKind()) // only the offer tells a stream from a queue
-	text = fmt.Sprintf("%s %q in %q, %d %s: ", kind, l.GetName(), l.GetVhost(), l.GetMessages(), l.GetReason())
 	switch {
 	case r == nil && (note == "" || l.GetStatus() == "restored"): // a node before 0.6.0 has no note
-		return "", ""
+		return "", nil
 	case r == nil:
-		return text + "no restore: " + note, ""
+		return lossTitle(l) + ": no restore: " + note, nil
 	case note != "":
 		note = " (" + note + ")"
 	}
-	return fmt.Sprintf("%sto bring back %d%s:", text, r.GetMessages(), note), r.GetCommand()
+	return fmt.Sprintf("%s: to bring back %d%s:", lossTitle(l), r.GetMessages(), note), r
+}
+
+// lossTitle tells which row an advice is for, and when a longer loss began.
+func lossTitle(l *adminv1.LostMessages) string {
+	if l.GetVhost() == "" { // the cause names it
+		return fmt.Sprintf("%q, %d %s (%s)", l.GetName(), l.GetMessages(), l.GetReason(), l.GetCause())
+	}
+	text := fmt.Sprintf("%q in %q, %d %s", l.GetName(), l.GetVhost(), l.GetMessages(), l.GetReason())
+	if l.GetLast().AsTime().Sub(l.GetFirst().AsTime()) > time.Second {
+		text += " since " + moment(l.GetFirst()).Format(time.RFC3339)
+	}
+	if l.GetRestore() == nil && l.GetKind() == "queue" { // only an offer tells a stream from a queue
+		return text
+	}
+	return cmp.Or(l.GetRestore().GetRequest().GetKind(), l.GetKind()) + " " + text
 }
 
 func (c *Call) losses(string) (p Page[*adminv1.LostMessages], _ error) {

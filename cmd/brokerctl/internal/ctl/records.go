@@ -117,7 +117,7 @@ var AuditCommand = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("kind", "", "only this kind: purge, delete, change, refusal, declare, message, session or expiry")
 		fs.String("by", "", "only what this user did")
-		fs.String("object", "", "only objects whose name contains this")
+		fs.String("object", "", "only objects whose name contains this, and their bindings")
 		periodFlags(fs)
 		fs.Uint64("limit", 100, "most entries to show, up to 10000")
 	},

@@ -67,17 +67,17 @@ var undoList = Verb{
 	}),
 }
 
-func keptAdvice(k *adminv1.Kept) (text, command string) {
+func keptAdvice(k *adminv1.Kept) (string, *adminv1.RestoreOffer) {
 	if k.GetRestore() == nil { // a node before 0.6.0
-		return "", ""
+		return "", nil
 	}
 	return fmt.Sprintf("%s %q in %q, %d %s: to bring back all:", k.GetKind(), k.GetQueue(), k.GetVhost(), k.GetMessages(), k.GetReason()),
-		k.GetRestore().GetCommand()
+		k.GetRestore()
 }
 
 // listWithAdvice is List. Below the default table it prints the advice for each row, on standard error.
 // A command gets a line of its own, because a column would be cut to the terminal's width.
-func listWithAdvice[T any](c *Call, columns output.Columns[T], fetch Fetcher[T], advise func(T) (text, command string)) error {
+func listWithAdvice[T any](c *Call, columns output.Columns[T], fetch Fetcher[T], advise func(T) (string, *adminv1.RestoreOffer)) error {
 	var last Page[T]
 	err := List(c, columns, func(token string) (_ Page[T], err error) {
 		last, err = fetch(token)
@@ -87,12 +87,17 @@ func listWithAdvice[T any](c *Call, columns output.Columns[T], fetch Fetcher[T],
 		return err
 	}
 	for _, item := range last.Items {
-		text, command := advise(item)
+		text, restore := advise(item)
 		if text != "" {
 			fmt.Fprintf(c.Cmd.ErrOrStderr(), "\n%s\n", output.Clean(text))
 		}
-		if command != "" {
-			fmt.Fprintf(c.Cmd.ErrOrStderr(), "  %s\n", output.Clean(command))
+		if restore != nil {
+			fmt.Fprintf(c.Cmd.ErrOrStderr(), "  %s\n", output.Clean(restore.GetCommand()))
+		}
+		which := "the latest burst"
+		for _, b := range restore.GetBursts() {
+			fmt.Fprintf(c.Cmd.ErrOrStderr(), "or only the %d of %s:\n  %s\n", b.GetMessages(), which, output.Clean(b.GetCommand()))
+			which = "the burst before that"
 		}
 	}
 	return nil

@@ -128,10 +128,11 @@ func (c *Call) UpdateVHost(name string, change func(*adminv1.VHost)) error {
 
 var vhostsDelete = Verb{
 	Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a virtual host with everything in it",
-	Long:    "delete deletes a virtual host with its queues, messages and permissions, and closes its connections.",
+	Long: "delete deletes a virtual host with its queues, messages and permissions, and closes its connections.\n" +
+		"Undo keeps nothing of it, and erases what it has kept there. Only a backup can bring it back.",
 	Example: "brokerctl vhosts delete old --yes",
 	Subject: "virtual host", Args: AtMost(1, "one name"), Complete: completeVHosts,
-	Question: "Delete virtual host %[1]q with all its queues and messages",
+	Question: "Delete virtual host %[1]q with all its queues and messages, which undo cannot bring back",
 	Run: func(c *Call) error {
 		if err := c.DeleteVHost(c.name); err != nil {
 			return err

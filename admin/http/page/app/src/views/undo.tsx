@@ -6,7 +6,7 @@ import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { useSession } from '../session'
 import { Time } from '../time'
-import { Card, Dialog, explain, Field, InVHost, Name, Notice, Table, tell, useFields, Wait } from '../ui'
+import { Card, Check, Dialog, explain, Field, InVHost, Name, Notice, Table, tell, useFields, Wait } from '../ui'
 
 type Setting = { key: string; value: unknown; ignored?: string }
 
@@ -23,6 +23,7 @@ export interface Offer extends Place {
   since?: number | null
   messages?: number
   command?: string
+  bursts?: Offer[]
 }
 
 interface Outcome { restored: number; declared: boolean; warnings: string[] }
@@ -83,8 +84,11 @@ export function UndoOffer() {
   )
 }
 
-/** Restore shows a dry run of an offer, and then carries it out. */
-export function Restore({ offer, close, children }: { offer: Offer; close: () => void; children?: ComponentChildren }) {
+/** Restore shows a dry run of an offer or of one of its bursts, and then carries it out. */
+export function Restore({ offer: whole, close, children }: { offer: Offer; close: () => void; children?: ComponentChildren }) {
+  const [chosen, choose] = useState<Offer>()
+  const bursts = whole.bursts ?? []
+  const offer = bursts.find(b => b === chosen) ?? whole
   const [tried, set] = useState<{ offer: Offer; plan?: Outcome; error?: string }>()
   useEffect(() => {
     const end = new AbortController()
@@ -94,6 +98,11 @@ export function Restore({ offer, close, children }: { offer: Offer; close: () =>
   const { plan, error } = tried?.offer === offer ? tried : {}
   return (
     <Dialog title={<>Restore to <Name>{offer.name}</Name><InVHost name={offer.vhost} /></>} label="Restore" disabled={!plan && !error} close={close} send={() => restore(offer)}>
+      {bursts.length > 0 && [whole, ...bursts].map((o, i) => (
+        <div key={i}><Check type="radio" name="burst" checked={o === offer} onChange={() => choose(o)} label={
+          <span>{i === 0 ? `All ${exact(o.messages!)}` : <>Only the {exact(o.messages!)} of {i === 1 ? 'the latest' : 'an earlier'} burst, from <Time at={o.since!} /></>}</span>
+        } /></div>
+      ))}
       {!plan && !error && <p class="quiet" aria-busy="true">Counting …</p>}
       {plan && (
         <p>
@@ -111,7 +120,7 @@ export function Restore({ offer, close, children }: { offer: Offer; close: () =>
 /** RestoreLatest lets the user narrow an offer down. */
 function RestoreLatest({ offer, close }: { offer: Offer; close: () => void }) {
   const { values: { minutes }, bind } = useFields({ minutes: '' })
-  const narrowed = useMemo(() => (minutes ? { ...offer, since: Date.now() - Number(minutes) * 60_000, command: undefined } : offer), [minutes])
+  const narrowed = useMemo(() => (minutes ? { ...offer, since: Date.now() - Number(minutes) * 60_000, command: undefined, bursts: [] } : offer), [minutes])
   return (
     <Restore offer={narrowed} close={close}>
       {offer.kind === 'queue' && <Field label="Only the last minutes" type="number" min="1" placeholder="all" {...bind('minutes')} />}

@@ -198,7 +198,7 @@ function DeleteVHost({ name, close }: { name: string; close: () => void }) {
       await call('DELETE', path`vhosts/${name}`)
       dispatchEvent(new Event('session'))
     }}>
-      <p>All queues with their messages, exchanges and permissions in <Name>{name}</Name> will be deleted permanently, and its clients are disconnected.</p>
+      <p>All queues with their messages, exchanges and permissions in <Name>{name}</Name> will be deleted permanently, and its clients are disconnected. Undo keeps nothing of it.</p>
       <Field label="Type the name to confirm" {...bind('name')} />
     </Dialog>
   )
