@@ -79,8 +79,17 @@ func externalLimits(a *config.Auth) cluster.Limits {
 		cluster.MaxPublishRate: a.MaxPublishRate, cluster.MaxPublishBytesRate: a.MaxPublishBytesRate}
 }
 
-func remoteBackend(p auth.Provider, a *config.Auth, log *slog.Logger) auth.Backend {
-	return auth.NewRemote(p, auth.RemoteOptions{Timeout: a.Timeout, Cache: a.Cache, Logger: log})
+func remoteBackend(p auth.Provider, cfg *config.Config, likeRabbitMQ func() bool, log *slog.Logger) auth.Backend {
+	o := auth.RemoteOptions{Timeout: cfg.Auth.Timeout, Cache: cfg.Auth.Cache, Logger: log}
+	if !asksForLoginCache(cfg) {
+		o.Afresh = likeRabbitMQ
+	}
+	return auth.NewRemote(p, o)
+}
+
+// asksForLoginCache reports whether the operator has configured the cache, in our terms or RabbitMQ's.
+func asksForLoginCache(cfg *config.Config) bool {
+	return cfg.Source("auth.cache.ttl").Origin != config.FromDefault || cfg.IsExplicit("auth.cache.refusal_ttl")
 }
 
 func openDirectory(cfg *config.Config, likeRabbitMQ func() bool, log *slog.Logger) (auth.Backend, error) {
@@ -98,10 +107,10 @@ func openDirectory(cfg *config.Config, likeRabbitMQ func() bool, log *slog.Logge
 	if err != nil {
 		return nil, err
 	}
-	return remoteBackend(d, &cfg.Auth, log), nil
+	return remoteBackend(d, cfg, likeRabbitMQ, log), nil
 }
 
-func openAuthService(cfg *config.Config, _ func() bool, log *slog.Logger) (auth.Backend, error) {
+func openAuthService(cfg *config.Config, likeRabbitMQ func() bool, log *slog.Logger) (auth.Backend, error) {
 	h := &cfg.Auth.HTTP
 	givesRights := slices.ContainsFunc(cfg.Auth.Backends, func(pair string) bool { return strings.HasSuffix(pair, "http") })
 	if h.UserURL == "" || givesRights && (h.VHostURL == "" || h.ResourceURL == "") {
@@ -112,5 +121,5 @@ func openAuthService(cfg *config.Config, _ func() bool, log *slog.Logger) (auth.
 		return nil, err
 	}
 	return remoteBackend(httpauth.New(httpauth.Options{UserURL: h.UserURL, VHostURL: h.VHostURL, ResourceURL: h.ResourceURL,
-		TopicURL: h.TopicURL, Get: h.Method == "get", TLS: secure}), &cfg.Auth, log), nil
+		TopicURL: h.TopicURL, Get: h.Method == "get", TLS: secure}), cfg, likeRabbitMQ, log), nil
 }

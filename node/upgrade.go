@@ -36,6 +36,9 @@ func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
 		wholeDNs := cfg.Auth.Uses("ldap") && names.NamesCanBeDNs()
 		add(wholeDNs && cfg.AMQP.LikeRabbitMQ && !cfg.IsExplicit("amqp.like_rabbitmq"), "auth.ldap.user_dn",
 			"lets every entry of the directory log in with its DN and password")
+		uncached := (cfg.Auth.Uses("ldap") || cfg.Auth.Uses("http")) && !asksForLoginCache(cfg)
+		add(uncached && cfg.AMQP.LikeRabbitMQ && !cfg.IsExplicit("amqp.like_rabbitmq"), "auth.cache.ttl",
+			"is not set, so each login asks the directory or service")
 	case upgrade.RabbitTools:
 		add(cfg.Admin.LikeRabbitMQ && !cfg.IsExplicit("admin.like_rabbitmq"), "admin.like_rabbitmq",
 			"makes aliveness-test and the readiness checks ignore alarms; let monitors ask health/checks/alarms")

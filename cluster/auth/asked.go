@@ -15,6 +15,7 @@ type askedGrants struct {
 	remote  *Remote
 	account *Account
 	client  Credentials
+	since   uint64 // see cache.find
 
 	mu      sync.Mutex
 	granted map[subject]dueByKey // no entry is empty
@@ -95,7 +96,7 @@ func (g *askedGrants) refresh() {
 		q := g.stale[0]
 		g.mu.Unlock()
 		if a == nil || !errors.Is(a.err, ErrLoginDelayed) {
-			a = g.remote.ask(g.account, g.client, q)
+			a = g.remote.ask(g.account, g.client, q, g.since)
 		}
 		g.keep(q, a)
 		g.mu.Lock()
@@ -109,7 +110,7 @@ func (g *askedGrants) resolve(q Question) bool {
 	if g.justFailed() {
 		return false
 	}
-	a := g.remote.ask(g.account, g.client, q)
+	a := g.remote.ask(g.account, g.client, q, g.since)
 	g.keep(q, a)
 	return a.err == nil
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"math"
 	"sync"
 	"time"
 
@@ -62,6 +63,7 @@ type cache struct {
 	// A key is in one map at most. They are apart so that no refusal evicts another kind of answer.
 	// Each pending answer has a caller who waits for it.
 	pending, accepted, refused map[digest]*answer
+	requests                   uint64 // numbers the answers
 }
 
 // answer is the result of one request. Its fields are set before done is closed.
@@ -70,20 +72,29 @@ type answer struct {
 	account *Account // of a login
 	err     error
 	until   time.Time
-	again   int64 // see due; 0 unless the answer has been in the cache
+	number  uint64 // grows with each request
+	again   int64  // see due; 0 unless the answer has been in the cache
 }
 
-// find returns a valid or pending answer. If mine is true, the caller must fill it.
-func (c *cache) find(key digest) (a *answer, mine bool) {
+// Bounds for find.
+const (
+	anyAnswer uint64 = 0
+	newAnswer uint64 = math.MaxUint64
+)
+
+// find returns a valid or pending answer. If mine is true, the caller must fill it. Finished
+// answers with a number below since are not valid.
+func (c *cache) find(key digest, since uint64) (a *answer, mine bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a = cmp.Or(c.accepted[key], c.refused[key], c.pending[key])
-	if a != nil && (a.pending() || time.Now().Before(a.until)) {
+	if a != nil && (a.pending() || (a.number >= since && time.Now().Before(a.until))) {
 		return a, false
 	}
 	delete(c.accepted, key)
 	delete(c.refused, key)
-	a = &answer{done: make(chan struct{})}
+	c.requests++
+	a = &answer{done: make(chan struct{}), number: c.requests}
 	if c.pending == nil {
 		c.pending = make(map[digest]*answer)
 	}

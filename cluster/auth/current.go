@@ -69,7 +69,7 @@ func (l *repeatedLogin) account() *Account {
 	if last == nil || steady() < due {
 		return last
 	}
-	a := l.remote.login(l.given)
+	a := l.remote.login(l.given, anyAnswer)
 	l.remote.warn(l.given, a.err)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -70,6 +70,9 @@ type RemoteOptions struct {
 	Timeout time.Duration // of one request
 	Cache   CacheOptions
 	Logger  *slog.Logger
+	// Afresh, if set, reports whether a client's login ignores all earlier answers. The checks in
+	// the background still share the cache.
+	Afresh func() bool
 }
 
 const (
@@ -119,7 +122,12 @@ func (r *Remote) Login(_ context.Context, c Credentials) (*Identity, error) {
 	if err := checkName(c.Name); err != nil {
 		return nil, err
 	}
-	a := r.login(c)
+	since := anyAnswer
+	ofClient := !c.Verified || c.Address.IsValid()
+	if ofClient && r.opts.Afresh != nil && r.opts.Afresh() {
+		since = newAnswer
+	}
+	a := r.login(c, since)
 	if a.err != nil {
 		return nil, a.err
 	}
@@ -129,14 +137,14 @@ func (r *Remote) Login(_ context.Context, c Credentials) (*Identity, error) {
 	}
 	c.Password = ""
 	if a.account.Ask != nil {
-		id.Grants = &askedGrants{remote: r, account: a.account, client: c, granted: map[subject]dueByKey{}}
+		id.Grants = &askedGrants{remote: r, account: a.account, client: c, since: min(since, a.number), granted: map[subject]dueByKey{}}
 	} else {
 		id.Grants = newRuleGrants(r, a, c)
 	}
 	return id, nil
 }
 
-func (r *Remote) login(c Credentials) *answer {
+func (r *Remote) login(c Credentials, since uint64) *answer {
 	if !r.PerClient() {
 		c.ClientID = ""
 	}
@@ -145,10 +153,10 @@ func (r *Remote) login(c Credentials) *answer {
 		key = append(append(key, c.First.Backend), c.First.Tags...)
 	}
 	login := func(ctx context.Context) (*Account, error) { return r.Provider.Login(ctx, c) }
-	return r.request(c.Trace, Source(c.Address), digestOf(key...), login)
+	return r.request(c.Trace, Source(c.Address), digestOf(key...), since, login)
 }
 
-func (r *Remote) ask(account *Account, c Credentials, q Question) *answer {
+func (r *Remote) ask(account *Account, c Credentials, q Question, since uint64) *answer {
 	if !r.PerClient() && q.Kind != KindTopic {
 		c.ClientID = ""
 	}
@@ -158,18 +166,18 @@ func (r *Remote) ask(account *Account, c Credentials, q Question) *answer {
 	}
 	key := append([]string{q.Kind, q.VHost, q.Name, q.Op.String(), q.Key, account.Name, c.ClientID, address}, account.Tags...)
 	ask := func(ctx context.Context) (*Account, error) { return nil, account.Ask(ctx, c, q) }
-	a := r.request(c.Trace, account.Name, digestOf(key...), ask)
+	a := r.request(c.Trace, account.Name, digestOf(key...), since, ask)
 	r.warn(c, a.err)
 	return a
 }
 
 // request returns the cached answer, or waits for the provider's.
-func (r *Remote) request(t *Trace, owner string, key digest, call func(context.Context) (*Account, error)) *answer {
+func (r *Remote) request(t *Trace, owner string, key digest, since uint64, call func(context.Context) (*Account, error)) *answer {
 	if t != nil {
 		account, err := r.call(call)
 		return &answer{account: account, err: err}
 	}
-	a, mine := r.cache.find(key)
+	a, mine := r.cache.find(key, since)
 	if !a.pending() {
 		return a
 	}

@@ -59,7 +59,7 @@ func timed(f func()) time.Duration {
 }
 
 func (s *server) remote(t testing.TB) *Remote {
-	r := NewRemote(s, RemoteOptions{timeout, CacheOptions{ttl, time.Second, 100}, slog.New(slog.DiscardHandler)})
+	r := NewRemote(s, RemoteOptions{timeout, CacheOptions{ttl, time.Second, 100}, slog.New(slog.DiscardHandler), nil})
 	t.Cleanup(func() { _ = r.Close() })
 	return r
 }
@@ -68,6 +68,34 @@ var (
 	ann    = Credentials{Name: "a.n", Password: "right", ClientID: "c1"}
 	orders = Resource{"exchange", "orders", "/"}
 )
+
+func TestLoginsAfresh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(server)
+		r := s.remote(t)
+		r.opts.Afresh = func() bool { return true }
+		for _, allowed := range []bool{true, false, true} {
+			s.refuses.Store(false)
+			id, err := r.Login(t.Context(), ann)
+			if err != nil {
+				t.Fatal("a login meets an earlier refusal:", err)
+			}
+			s.refuses.Store(!allowed)
+			before := r.requests.Load()
+			for range 3 {
+				if id.AllowsVHost("/") != allowed {
+					t.Errorf("a new login has an earlier answer; want %v", allowed)
+				}
+			}
+			if n := r.requests.Load() - before; n != 1 {
+				t.Errorf("got %d requests for one right, want 1", n)
+			}
+			if _, err := r.Login(t.Context(), ann); (err == nil) != allowed {
+				t.Errorf("a login that is allowed (%v): %v", allowed, err)
+			}
+		}
+	})
+}
 
 func TestEqualLoginsAreJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

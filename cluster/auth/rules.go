@@ -112,7 +112,7 @@ func (g *ruleGrants) reloadIfDue() {
 }
 
 func (g *ruleGrants) reload() {
-	a := g.remote.login(g.client)
+	a := g.remote.login(g.client, anyAnswer)
 	if a.err == nil {
 		g.account.Store(a.account)
 	} else if errors.Is(a.err, ErrLoginRefused) && len(g.account.Swap(new(Account)).Rules) > 0 {

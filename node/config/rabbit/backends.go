@@ -60,7 +60,7 @@ func (t *translator) backends() {
 		for i := range p {
 			if p[i] == "cache" {
 				if cached == nil {
-					cached = t.authCache()
+					cached = t.authCache(entries[0])
 				}
 				p[i] = cached[i]
 			}
@@ -100,7 +100,7 @@ func (t *translator) needless(why string, keys ...string) {
 	}
 }
 
-func (t *translator) authCache() *backendPair {
+func (t *translator) authCache(from *entry) *backendPair {
 	const key = "auth_cache.cached_backend"
 	var p backendPair
 	for _, e := range append([]*entry{t.take(key)}, t.takeBelow(key)...) {
@@ -108,9 +108,10 @@ func (t *translator) authCache() *backendPair {
 			t.readBackend(&p, strings.TrimPrefix(e.key[len(key):], "."), e)
 		}
 	}
+	t.set("auth.cache.ttl", "15s", from) // without a source, logins would pass the cache by
 	t.copy("auth.cache.ttl", milliseconds(24*3600_000), "auth_cache.cache_ttl")
 	if e := t.take("auth_cache.cache_refusals"); t.is(e, "true", "false") {
-		t.set("auth.cache.refusal_ttl", cmp.Or(t.Presets["auth.cache.ttl"].Value, "15s"), e)
+		t.set("auth.cache.refusal_ttl", t.Presets["auth.cache.ttl"].Value, e)
 	}
 	t.needless("there is one kind of cache", "auth_cache.cache_module", "auth_cache.cache_module_args")
 	t.refuseRest("auth_cache")
