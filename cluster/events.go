@@ -27,12 +27,25 @@ func (b *Broker) newEvents() *events.Publisher {
 			return cmp.Or(p.LeaderName, p.PreferredName), p.MemberNames
 		},
 		DefaultQueueType: b.QueueTypeIn,
+		Nodes:            b.nodesInEvents,
 		Limits:           limitsIn,
 		OldHeaders:       func() bool { return !b.Adopted(upgrade.EventHeaders) },
 		LikeRabbitMQ:     b.LikeRabbitMQ,
 		LeaderID:         b.leaders.LeaderOf,
 		Logger:           b.log,
 	})
+}
+
+// nodesInEvents implements events.Options.Nodes.
+func (b *Broker) nodesInEvents() (running, down []string) {
+	for _, n := range b.cluster.Nodes() {
+		if n.Reachable {
+			running = append(running, b.nodeName(n.Name))
+		} else {
+			down = append(down, b.nodeName(n.Name))
+		}
+	}
+	return running, down
 }
 
 // nodeInEvents returns the header node of a connection's events.

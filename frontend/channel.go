@@ -19,6 +19,9 @@ type Channel struct {
 	owner    Owner
 	partners *partners // may be nil
 	more     bool      // within FlushAhead
+
+	cancelled int // the consumers that Stop has ended
+
 	// Status reports read these under c.mu. The slice is replaced, never changed in place.
 	publishers []*Publisher
 	past       msgstat.Counts // of closed publishers

@@ -492,6 +492,7 @@ func (d *Deliveries) close() {
 		list = append(list, c)
 		d.unlist(c.Tag)
 	}
+	d.ch.cancelled += len(list)
 	d.mu.Unlock()
 	for _, c := range list {
 		c.handle.Cancel(&c.Consumer)

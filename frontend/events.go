@@ -66,12 +66,16 @@ func (ch *Channel) eventName() wire.Value {
 // report publishes channel.created or channel.closed. It does not block.
 func (ch *Channel) report(key string) {
 	ch.c.Access.Report(key, func() wire.Table {
-		return wire.Table{
+		t := wire.Table{
 			{Name: "connection", Value: wire.String(ch.c.title())},
 			{Name: "name", Value: ch.eventName()},
 			{Name: "pid", Value: ch.eventName()},
 			{Name: "number", Value: wire.Int64(int64(ch.id))},
 		}
+		if key == "channel.closed" && ch.c.LikeRabbitMQ() {
+			t = t.Set("consumer_count", wire.Int64(int64(ch.cancelled)))
+		}
+		return t
 	})
 }
 

@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -90,6 +92,22 @@ func appendBinary(b []byte, s string) []byte {
 		}
 	}
 	return append(quoted, `">>`...)
+}
+
+var (
+	bareAtom    = regexp.MustCompile(`^[a-z][\w@]*$`)
+	atomEscapes = strings.NewReplacer(`\`, `\\`, `'`, `\'`)
+)
+
+func appendAtom(b []byte, name wire.Value) []byte {
+	if bareAtom.MatchString(name.Str) {
+		return append(b, name.Str...)
+	}
+	return fmt.Appendf(b, "'%s'", atomEscapes.Replace(name.Str))
+}
+
+func timeTerm(t time.Time) string {
+	return fmt.Sprintf("{{%d,%d,%d},{%d,%d,%d}}", t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second())
 }
 
 // floatTerm returns the shorter of the forms 1000.0 and 1.0e3.

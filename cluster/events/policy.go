@@ -66,7 +66,7 @@ func (e *pendingEvent) policiesOf(s *meta.State, vhost string) *policy.Set {
 }
 
 // jsonField shows a JSON object as a table. Any other value stays JSON text, and so does whatever
-// an object nests.
+// an object nests, except for a list of texts in RabbitMQ's form.
 func (p *Publisher) jsonField(name, text string) wire.Field {
 	var object map[string]json.RawMessage
 	if p.opts.OldHeaders() || json.Unmarshal([]byte(text), &object) != nil || object == nil {
@@ -79,12 +79,15 @@ func (p *Publisher) jsonField(name, text string) wire.Field {
 		}
 		raw := string(object[key])
 		v := wire.String(raw)
+		var texts []string
 		if n, err := json.Number(raw).Int64(); err == nil {
 			v = wire.Int64(n)
 		} else if raw == "true" || raw == "false" {
 			v = wire.Bool(raw == "true")
 		} else if strings.HasPrefix(raw, `"`) {
 			_ = json.Unmarshal(object[key], &v.Str) // a part of valid JSON
+		} else if p.opts.LikeRabbitMQ() && json.Unmarshal(object[key], &texts) == nil && texts != nil {
+			v = listField(key, texts).Value
 		}
 		t = append(t, field(key, v))
 	}

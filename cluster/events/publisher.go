@@ -43,6 +43,8 @@ type Options struct {
 	QueueType func(kind string) string
 	// Locate returns the names of a queue's leader, "" if that is not known, and of its members.
 	Locate func(*meta.Queue) (leader string, members []string)
+	// Nodes returns the names of the cluster's nodes.
+	Nodes func() (running, down []string)
 	// DefaultQueueType returns the type of a vhost's queues that ask for none.
 	DefaultQueueType func(vhost string) string
 	// Limits returns the limits that a parameter sets, and the name of the vhost or user that they
@@ -210,7 +212,7 @@ func (p *Publisher) send(at time.Time, key string, headers wire.Table) {
 	}
 	messages := []description{{key, headers}}
 	if p.opts.LikeRabbitMQ() {
-		messages = messages[0].likeRabbitMQ()
+		messages = p.likeRabbitMQ(messages[0], at)
 	}
 	for _, m := range messages {
 		p.route(v, x, at, m.key, m.headers)
@@ -239,4 +241,6 @@ func publicationOf(r *block.Record) *queue.Publication {
 	return pub
 }
 
-func actorField(actor string) wire.Field { return textField("user_who_performed_action", actor) }
+const actorHeader = "user_who_performed_action"
+
+func actorField(actor string) wire.Field { return textField(actorHeader, actor) }

@@ -47,6 +47,7 @@ func newRig(t *testing.T) *rig {
 	r.Publisher = New(Options{
 		OldHeaders:       func() bool { return false },
 		LikeRabbitMQ:     func() bool { return false },
+		Nodes:            func() (running, down []string) { return []string{"a"}, []string{"b"} },
 		Locate:           func(q *meta.Queue) (string, []string) { return q.Leader, nil },
 		DefaultQueueType: func(string) string { return "" },
 		Routes:           func() *routing.Snapshot { return r.routes.Commit() },

@@ -1,8 +1,10 @@
 package events
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -18,24 +20,89 @@ var alwaysPresent = map[string][]string{
 }
 
 // likeRabbitMQ returns the messages that RabbitMQ publishes for the event d, which it leaves unchanged.
-func (d description) likeRabbitMQ() []description {
+func (p *Publisher) likeRabbitMQ(d description, at time.Time) []description {
 	d.headers = rabbitHeaders(d.key, d.headers)
-	name, actor := d.header("name").Str, actorField(d.header("user_who_performed_action").Str)
+	operator := d.header("operator").Int != 0
+	var ahead []description
 	switch d.key {
+	case "policy.set":
+		if operator {
+			ahead = d.asParameter("parameter.set", "operator_policy")
+		}
 	case "policy.cleared":
-		if d.header("operator").Int != 0 {
+		if operator {
+			ahead = d.asParameter("parameter.cleared", "operator_policy")
 			d.key = "operator.policy.cleared"
 		}
+	case "vhost.limits.set":
+		ahead = d.asParameter("parameter.set", "vhost-limits")
+	case "vhost.limits.cleared":
+		ahead = d.asParameter("parameter.cleared", "vhost-limits")
 	case "federation.link.status":
+		d.headers = append(d.headers, textField("timestamp", timeTerm(at)))
 		if reason := d.header("reason"); reason.Str != "" && d.header("status").Str != "running" {
 			d.headers = d.headers.Set("error", reason)
 		}
 	case "vhost.created":
-		return []description{defaultExchangeEvent("exchange.created", name, actor), d}
+		ahead = d.ofDefaultExchange("exchange.created")
+		d.headers = append(d.headers, p.vhostDetails(d)...)
+	case "vhost.updated":
+		d.headers = append(d.headers, p.vhostDetails(d)...)
+		d.headers = append(d.headers, field("deletion_protection", d.header("protected_from_deletion")))
 	case "vhost.deleted":
-		return []description{defaultExchangeEvent("exchange.deleted", name, actor), d}
+		return slices.Concat(d.ofDefaultExchange("exchange.deleted"), []description{d}, p.vhostDown(d))
 	}
-	return []description{d}
+	return append(ahead, d)
+}
+
+// asParameter returns the event of the parameter in which RabbitMQ keeps what d sets or clears.
+func (d description) asParameter(key, component string) []description {
+	headers := wire.Table{textField("component", component)}
+	var value wire.Table
+	for _, f := range d.headers {
+		switch f.Name {
+		case "name", "vhost", actorHeader:
+			headers = append(headers, f)
+		case "operator":
+		default:
+			value = append(value, f)
+		}
+	}
+	if len(value) > 0 {
+		headers = append(headers, field("value", wire.TableValue(value)))
+	} else if key == "parameter.set" {
+		headers = append(headers, listField("value", nil)) // Erlang's empty table is the empty list
+	}
+	return []description{{key, headers}}
+}
+
+// vhostDetails returns the headers that RabbitMQ adds for a vhost that exists.
+func (p *Publisher) vhostDetails(d description) wire.Table {
+	var states wire.Table
+	running, down := p.opts.Nodes()
+	for _, node := range running {
+		states = append(states, textField(node, "running"))
+	}
+	for _, node := range down {
+		states = append(states, textField(node, "nodedown"))
+	}
+	metadata := fmt.Sprintf("#{description => %s,tags => %s,default_queue_type => %s}",
+		appendBinary(nil, d.header("description").Str), appendList(nil, "[", d.header("tags").Array, appendAtom, "]"),
+		appendBinary(nil, d.header("default_queue_type").Str))
+	if len(metadata) > maxTerms {
+		metadata = "#{}"
+	}
+	return wire.Table{field("cluster_state", wire.TableValue(states)), textField("metadata", metadata)}
+}
+
+// vhostDown returns the event that each node of RabbitMQ publishes when it stops a deleted vhost.
+func (p *Publisher) vhostDown(d description) (all []description) {
+	running, _ := p.opts.Nodes()
+	for _, node := range running {
+		headers := wire.Table{field("name", d.header("name")), textField("node", node), actorField(InternalUser)}
+		all = append(all, description{"vhost.down", headers})
+	}
+	return all
 }
 
 func (d description) header(name string) wire.Value {
@@ -43,9 +110,10 @@ func (d description) header(name string) wire.Value {
 	return v
 }
 
-func defaultExchangeEvent(key, vhost string, actor wire.Field) description {
-	headers := exchangeHeaders(&meta.Exchange{VHost: vhost, Type: exchange.Direct, Durable: true})
-	return description{key, append(rabbitHeaders(key, headers), actor)}
+// ofDefaultExchange returns an event of the default exchange in the vhost that d is about.
+func (d description) ofDefaultExchange(key string) []description {
+	headers := exchangeHeaders(&meta.Exchange{VHost: d.header("name").Str, Type: exchange.Direct, Durable: true})
+	return []description{{key, append(rabbitHeaders(key, headers), actorField(d.header(actorHeader).Str))}}
 }
 
 // rabbitHeaders returns a copy of an event's headers with RabbitMQ's types and values.

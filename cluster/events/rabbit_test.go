@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -16,7 +17,8 @@ func TestKeysLikeRabbitMQ(t *testing.T) {
 	v := &meta.VHost{Name: "v"}
 	r.StateChanged(nil, nil, []meta.Change{{After: v}, {Before: v, After: v}, {Before: v, After: &meta.VHost{Description: "new"}},
 		{Before: &meta.Policy{}}, {Before: &meta.Policy{Operator: true}}, {Before: v}})
-	const want = "exchange.created vhost.created vhost.updated policy.cleared operator.policy.cleared exchange.deleted vhost.deleted"
+	const want = "exchange.created vhost.created vhost.updated policy.cleared parameter.cleared operator.policy.cleared " +
+		"exchange.deleted vhost.deleted vhost.down"
 	if got := r.keys(); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -37,16 +39,33 @@ func TestHeadersLikeRabbitMQ(t *testing.T) {
 		{"connection.created", textField("peer_host", "::101"), textField("peer_host", "{0,0,0,0,0,0,0,257}")},
 		{"connection.created", flagField("ssl", false), textField("ssl_cipher", "")},
 		{"user.authentication.failure", textField("error", "a"), field("error", wire.ArrayValue(wire.Int64('a')))},
+		{"vhost.limits.set", field("max-queues", wire.Int64(2)), field("value", wire.TableValue(wire.Table{field("max-queues", wire.Int64(2))}))},
+		{"policy.set", flagField("operator", true), textField("component", "operator_policy")},
+		{"vhost.updated", listField("tags", []string{"a", "B's"}),
+			textField("metadata", `#{description => <<>>,tags => [a,'B\'s'],default_queue_type => <<>>}`)},
+		{"vhost.updated", textField("name", "v"),
+			field("cluster_state", wire.TableValue(wire.Table{textField("a", "running"), textField("b", "nodedown")}))},
+		{"federation.link.status", textField("status", "running"), textField("timestamp", "{{2020,1,2},{3,4,5}}")},
 		{"user.limits.set", textField("name", "ann"), textField("name", "limits")},
 		{"federation.link.status", textField("reason", "refused"), textField("error", "refused")},
 	} {
 		shared := wire.Table{c.own}
-		got := description{c.key, shared}.likeRabbitMQ()[0].header(c.want.Name)
+		got := newRig(t).likeRabbitMQ(description{c.key, shared}, time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC))[0].header(c.want.Name)
 		if !slices.Equal(wire.Table{field(c.want.Name, got)}.Encode(), wire.Table{c.want}.Encode()) {
 			t.Errorf("%s: got %v, want %v", c.key, got, c.want)
 		}
 		if !slices.Equal(shared.Encode(), wire.Table{c.own}.Encode()) {
 			t.Errorf("%s: the subscribers' header %s has changed", c.key, c.own.Name)
 		}
+	}
+}
+
+func TestListsInParametersLikeRabbitMQ(t *testing.T) {
+	r := newRig(t)
+	r.opts.LikeRabbitMQ = func() bool { return true }
+	got := r.jsonField("value", `{"a":["x","y"],"b":["x",{}]}`).Value.Table
+	want := wire.Table{listField("a", []string{"x", "y"}), textField("b", `["x",{}]`)}
+	if !slices.Equal(got.Encode(), want.Encode()) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

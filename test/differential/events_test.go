@@ -45,6 +45,9 @@ func (g *generator) readEvents(late ...string) {
 					d.Headers[header] = verbatim("a port")
 				}
 			}
+			if states, _ := d.Headers["cluster_state"].(amqp.Table); len(states) > 0 {
+				d.Headers["cluster_state"] = verbatim("states by node")
+			}
 			name := "event " + d.RoutingKey
 			for _, header := range []string{"name", "source_name", "destination_name", "routing_key"} {
 				if text, ok := d.Headers[header].(string); ok && !strings.Contains(d.RoutingKey, ".limits.") && d.RoutingKey != "channel.closed" {
@@ -91,7 +94,9 @@ func everyEvent(g *generator) {
 		ch := must(c.Channel())
 		check(errors.Join(ch.QueueBind(name, "k", name, false, nil), ch.QueueUnbind(name, "k", name, nil), ch.Qos(3, 0, false)))
 		must(ch.Consume(name, "tag", false, false, false, false, nil))
-		check(errors.Join(ch.Cancel("tag", false), ch.Close(), c.Close()))
+		check(ch.Cancel("tag", false))
+		must(ch.Consume(name, "tag", false, false, false, false, nil)) // for consumer_count
+		check(errors.Join(ch.Close(), c.Close()))
 		_, err := amqp.Dial("amqp://" + name + ":wrong@" + s.amqp)
 		s.facts.note("amqp091 login", err)
 	})
