@@ -230,7 +230,7 @@ func propertiesOf(raw []byte) *adminv1.Properties {
 	if err != nil {
 		return &adminv1.Properties{} // unreachable: validated when published
 	}
-	out := &adminv1.Properties{Headers: fieldsOf(p.Headers)}
+	out := &adminv1.Properties{Headers: fieldsOf(p.Headers), EmptyHeaders: p.Has(wire.FlagHeaders) && len(p.Headers) == 0}
 	for _, f := range stringProperties(out, &p) {
 		if p.Has(f.flag) {
 			*f.api = new(text(*f.amqp))
@@ -254,6 +254,9 @@ func readProperties(p *adminv1.Properties) (out wire.Properties, err error) {
 	}
 	if out.Headers, err = tableOf("properties.headers", p.GetHeaders()); err != nil {
 		return out, err
+	}
+	if p.GetEmptyHeaders() {
+		out.Flags |= wire.FlagHeaders
 	}
 	for _, f := range stringProperties(p, &out) {
 		if *f.api == nil {

@@ -102,6 +102,9 @@ func (svc *linkService) linkOf(s *link.Status) *adminv1.Link {
 		Forwarded: s.Forwarded, Dropped: s.Dropped, Pending: uint64(max(s.Pending, 0)), Backlog: uint64(max(s.Backlog, 0) + s.Pending),
 		LastError: text(s.LastError),
 	}
+	if s.Goal > 0 {
+		l.Remaining = new(s.Goal - min(s.Goal, s.Forwarded+s.Dropped))
+	}
 	if !s.LastMessage.IsZero() {
 		l.LastMessage = timestamppb.New(s.LastMessage)
 	}

@@ -93,7 +93,7 @@ func (ad *Admin) DeleteVHost(ctx context.Context, name string) error {
 
 // PutUser creates a user or replaces its secret and tags. Hashing may take tens of milliseconds.
 func (ad *Admin) PutUser(ctx context.Context, name string, s Secret, tags []string) (created bool, err error) {
-	s = ad.tolerate(name, s)
+	s = ad.tolerate(ctx, name, s)
 	if err := CheckUser(name, s, tags); err != nil {
 		return false, err
 	}
@@ -117,7 +117,7 @@ func (ad *Admin) PutUser(ctx context.Context, name string, s Secret, tags []stri
 // SetUserSecret replaces a user's password. The old one stops working at once, but open connections
 // stay. Hashing may take tens of milliseconds.
 func (ad *Admin) SetUserSecret(ctx context.Context, name string, s Secret) error {
-	s = ad.tolerate(name, s)
+	s = ad.tolerate(ctx, name, s)
 	hash, algorithm, err := s.stored(ad.PasswordHash())
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"crypto/md5"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -24,6 +25,8 @@ type Secret struct {
 	Algorithm string
 	// Imported allows meta.HashMD5, which is too weak for new users.
 	Imported bool
+	// unusable allows a Hash that no password can match; see Tolerated.
+	unusable bool
 }
 
 // saltLen is the length of the salt in RabbitMQ's hashes in bytes.
@@ -34,6 +37,9 @@ var argonForm = regexp.MustCompile(`^\$argon2id\$v=19\$m=[0-9]{1,6},t=[0-9]{1,2}
 
 // check reports whether s can be stored.
 func (s *Secret) check() error {
+	if s.unusable {
+		return nil
+	}
 	if len(s.Password) > meta.MaxPasswordLen {
 		return &ArgumentError{Entity: "user", Field: "password", Want: fmt.Sprintf("at most %d bytes", meta.MaxPasswordLen)}
 	}
@@ -55,24 +61,36 @@ func (s *Secret) check() error {
 	return checkHash(s.Hash, cmp.Or(s.Algorithm, meta.AlgorithmOf(s.Hash)))
 }
 
-// UnusableHash says why no password can match the hash in s, or returns nil.
-func (s *Secret) UnusableHash() error {
+// maxUnusableHash bounds the bytes of a malformed hash that is stored.
+const maxUnusableHash = 1 << 10
+
+var algorithmForm = regexp.MustCompile(`^\w{0,255}$`)
+
+// Tolerated returns the secret to store in place of s, and why no password can match it, or nil.
+// RabbitMQ takes any hash: one of MD5 works there, and a malformed one reads back.
+func (s Secret) Tolerated() (_ Secret, why error) {
+	s.Imported = true
 	if s.Password != "" {
-		return nil
+		return s, nil
 	}
-	return s.check()
+	why = s.check()
+	s.unusable = why != nil
+	// A login parses argon2id less strictly than check does, so such a hash might match.
+	keeps := s.Algorithm != meta.HashArgon2id && algorithmForm.MatchString(s.Algorithm) && len(s.Hash) <= maxUnusableHash
+	if s.unusable && !keeps {
+		return Secret{Algorithm: meta.AlgorithmOf(nil)}, why
+	}
+	return s, why
 }
 
-// tolerate returns the secret to store in place of s. RabbitMQ takes any hash: one of MD5 works there,
-// and a malformed one matches no password.
-func (ad *Admin) tolerate(user string, s Secret) Secret {
-	if !ad.ToolsLikeRabbitMQ() {
+// tolerate applies Secret.Tolerated for RabbitMQ's tools, and for a backup of what they have stored.
+func (ad *Admin) tolerate(ctx context.Context, user string, s Secret) Secret {
+	if !ad.ToolsLikeRabbitMQ() && !Restores(ctx) {
 		return s
 	}
-	s.Imported = true
-	if why := s.UnusableHash(); why != nil {
+	s, why := s.Tolerated()
+	if why != nil {
 		ad.broker.log.Warn("the user cannot log in with a password", "user", user, "error", why)
-		return Secret{}
 	}
 	return s
 }

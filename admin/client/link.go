@@ -16,3 +16,16 @@ func RabbitLinkState(l *adminv1.Link) string {
 	}
 	return "error"
 }
+
+// RabbitRemaining returns RabbitMQ's field remaining of a shovel: a number, or "unlimited".
+func RabbitRemaining(l *adminv1.Link) any { return remainingBesides(l, 0) }
+
+// RabbitRemainingUnacked is RabbitRemaining without the messages in flight.
+func RabbitRemainingUnacked(l *adminv1.Link) any { return remainingBesides(l, l.GetPending()) }
+
+func remainingBesides(l *adminv1.Link, n uint64) any {
+	if l == nil || l.Remaining == nil {
+		return "unlimited"
+	}
+	return l.GetRemaining() - min(l.GetRemaining(), n)
+}

@@ -158,14 +158,16 @@ func (p *parser) user(f *fields) {
 	if u.password = password; password == "" {
 		u.PasswordHash, u.HashAlgorithm = content, hashAlgorithm(algorithm, content)
 	}
-	if why := new(u.secret()).UnusableHash(); why != nil && p.likeRabbitMQ() {
+	secret := u.secret()
+	if kept, why := secret.Tolerated(); why != nil && (p.likeRabbitMQ() || p.restores) {
 		p.warn(f.v.at, f.path(), "cannot log in with a password: "+why.Error())
-		u.PasswordHash, u.HashAlgorithm = nil, meta.AlgorithmOf(nil)
+		secret = kept
+		u.PasswordHash, u.HashAlgorithm = kept.Hash, kept.Algorithm
 	}
 	if u.HashAlgorithm == meta.HashMD5 {
 		p.warn(f.v.get("password_hash").at, f.path()+".password_hash", "is an MD5 hash, which is easily broken; give the user a new password")
 	}
-	err = cmp.Or(cluster.CheckUser(u.Name, u.secret(), u.Tags), p.checkTags("user", u.Tags))
+	err = cmp.Or(cluster.CheckUser(u.Name, secret, u.Tags), p.checkTags("user", u.Tags))
 	p.checked(f, u, errors.Join(err, cluster.CheckUserLimits(u.limits)))
 }
 

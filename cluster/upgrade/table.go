@@ -194,7 +194,7 @@ var table = [...]Row{
 		NoObjects: "It depends on how each message is published and consumed.",
 		Summary:   "A body of several data sections of AMQP 1.0 reaches other protocols as its data, without framing. Messages that are in queues already stay as they are."},
 	RabbitTools: {Name: "rabbitmq-tools", Release: meta.Release06, Setting: "admin.like_rabbitmq", find: (*finder).settings,
-		Summary: "In RabbitMQ mode, tools get RabbitMQ's answers: probes pass during an alarm, plugins and negative or empty limits read back as they were set, and the counters of channels are split by queue and exchange. Operator policies are listed among the parameters, and the cause of a refusal moves to a header."},
+		Summary: "In RabbitMQ mode, tools get RabbitMQ's answers: probes pass during an alarm, plugins and negative or empty limits read back as they were set, and the counters of channels are split by queue and exchange. Operator policies are listed among the parameters, and the cause of a refusal or of a failed `grow` moves to a header. A binding with arguments is listed with RabbitMQ's `properties_key`, so Terraform declares it once more. Empty headers are kept."},
 	ImportedKeys: {Name: "imported-policy-keys", Release: meta.Release06,
 		NoObjects: "It concerns only later imports.",
 		Summary:   "An import keeps the policy keys `queue-master-locator`, `shards-per-node` and `routing-key`, and so also a policy that has no others."},

@@ -113,4 +113,5 @@ type Status struct {
 	Dropped   uint64 // unroutable messages that were given up, and those that an AckMode has lost
 	Skipped   uint64 // messages that Pump.Transform has left out
 	Failures  uint64 // attempts that ended with an error
+	Goal      uint64 // the sum of Forwarded and Dropped at which the job ends; 0 for none
 }

@@ -59,6 +59,13 @@ func (r *Reporter) SetBacklog(n int64) {
 	r.status.Backlog = n
 }
 
+// SetRemaining reports that the job ends after n more messages.
+func (r *Reporter) SetRemaining(n uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status.Goal = r.status.Forwarded + r.status.Dropped + n
+}
+
 // block reports that the job waits for its destination before it starts a pump.
 func (r *Reporter) block(why string) {
 	r.mu.Lock()

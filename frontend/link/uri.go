@@ -150,7 +150,7 @@ func (u URI) checkQuery() error {
 	if _, has := u.login.Password(); u.query.Has("password_file") && (has || u.login == nil) {
 		return errors.New("with password_file it needs a user and no password")
 	}
-	if u.query.Has("keyfile") && !u.query.Has("certfile") {
+	if u.secure && u.query.Has("keyfile") && !u.query.Has("certfile") {
 		return errors.New("with keyfile it needs certfile")
 	}
 	return nil

@@ -265,6 +265,7 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 		if s.complete = pump.Limit <= 0; s.complete {
 			return nil
 		}
+		r.SetRemaining(uint64(pump.Limit))
 		prefetch = uint16(min(int64(cmp.Or(prefetch, 1000)), pump.Limit))
 		pump.Mode = min(pump.Mode, link.OnPublish) // deliveries beyond the limit must go back
 	}

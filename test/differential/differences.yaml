@@ -301,7 +301,7 @@
         - '^event .*\.Headers\.(arguments|client_properties)(\[\d+\]: "\{<<.* => (-|"\{<<.*)|: \[\] => -)$'
     - subject: nested values of parameters
       rabbitmq: tables, arrays or Erlang terms
-      brokerd: JSON
+      brokerd: JSON; in RabbitMQ mode a list of texts is an array
     - subject: '`pid`, `connection`, `channel`'
       rabbitmq: ids of Erlang processes
       brokerd: the name of the connection or channel
@@ -313,23 +313,23 @@
         - '^event .*\.Headers\.\S+: - =>'
     - subject: empty headers, `owner_pid`, `cluster_state`, `metadata`, `consumer_count`
       rabbitmq: present
-      brokerd: omitted. In RabbitMQ mode, a creation has `owner_pid`, an exchange's `policy` and the missing headers of TLS as empty strings
+      brokerd: only in RabbitMQ mode, where `owner_pid`, an exchange's `policy` and the missing headers of TLS are empty strings, and `metadata` always has three keys
       matches:
         - '^event .*\.Headers\.\w+: "" => -$'
-        - '^event .*\.Headers\.(cluster_state\S*|metadata|consumer_count): .* => -$'
+        - '^event .*\.Headers\.metadata: "#\{.* => "#\{'
     - subject: limits
       rabbitmq: '`name` is `limits`; those of a vhost also cause `parameter.*`'
-      brokerd: '`name` is the same in RabbitMQ mode, and otherwise the vhost or user; there is no `parameter.*`, and removing the last limit gives `*.limits.cleared`, except for a vhost over HTTP in RabbitMQ mode'
-      matches:
-        - '^event parameter\.\w+ limits status: sent => -$'
-    - subject: '`vhost.updated`, and events of the default exchange'
+      brokerd: 'the same in RabbitMQ mode; otherwise `name` is the vhost or user, and there is no `parameter.*`. Removing the last limit gives `*.limits.cleared`, except for a vhost over HTTP in RabbitMQ mode'
+    - subject: '`vhost.updated`, `vhost.down`, `parameter.*` for operator policies, and events of the default exchange'
       rabbitmq: sent
-      brokerd: sent only in RabbitMQ mode
-    - subject: '`vhost.down`, and `parameter.*` for a mark that is set while an exchange is deleted'
+      brokerd: sent only in RabbitMQ mode, where `vhost.down` follows the deletion at once and `vhost.updated` also stands for `vhost.tags.set`
+      matches:
+        - '^event vhost\.down events-all\d+ status: - => sent$'
+    - subject: '`parameter.*` for a mark that is set while an exchange is deleted'
       rabbitmq: sent
       brokerd: not sent
       matches:
-        - '^event (vhost\.down|parameter\.\w+) events-all\d+ status: sent => -$'
+        - '^event parameter\.\w+ events-all\d+ status: sent => -$'
     - subject: deleting an operator policy
       rabbitmq: '`operator.policy.cleared`'
       brokerd: the same in RabbitMQ mode; otherwise `policy.cleared` with `operator`
@@ -340,9 +340,9 @@
         - '^event user\.authentication\.failure .*\.error\[\d+\]'
     - subject: federation links
       rabbitmq: have `timestamp` as an Erlang term, and `error`
-      brokerd: have another `id`, and `reason`; `error` only in RabbitMQ mode
+      brokerd: have another `id`, and `reason`; `timestamp` and `error` only in RabbitMQ mode
       matches:
-        - '^event federation\.link.*\.(id: "\w+" => "\w+"|timestamp: .* => -)$'
+        - '^event federation\.link.*\.(id: "\w+" => "\w+"|timestamp: "\{\{.*" => "\{\{.*")$'
 
 - name: policies
   page: compatibility.md
@@ -459,7 +459,7 @@
       brokerd: '400 with the position of the error; nothing is imported'
     - subject: 'a password hash that does not fit its algorithm, or an unknown algorithm'
       rabbitmq: 'stored; the user cannot log in'
-      brokerd: 'the user is stored without a password, with a warning'
+      brokerd: the same, with a warning; a hash above 1 KiB is not kept
     - subject: virtual host names
       rabbitmq: any length
       brokerd: at most 255 bytes
@@ -483,7 +483,7 @@
         - '^row arguments without a type(: - => \{\}|\.x-queue-type: "classic" => -)$'
     - subject: a refused change to a quorum queue's members
       rabbitmq: '503; `grow` and `shrink` report success'
-      brokerd: '400 with the cause, or 404 for a missing queue'
+      brokerd: the same, and the header `Warning` names a queue that has not grown. `grow` gives 400 for a node that is down or drained. A failed `shrink` gives 400, because the node may have the only copy of a queue
     - subject: '`"membership": "non_voter"`'
       rabbitmq: adds a member that never votes
       brokerd: '400, because every member votes once it has caught up'
@@ -506,8 +506,8 @@
       rabbitmq: '`DELETE` resets the counts; sources can be tracked'
       brokerd: '`DELETE` requires an administrator and does not reset the Prometheus metrics; sources of failed logins are in the log'
     - subject: '`/api/aliveness-test`'
-      rabbitmq: 'does nothing'
-      brokerd: 'the same, but 503 on a node that is unfit or belongs to a standby'
+      rabbitmq: only opens a channel
+      brokerd: '503 only on a node that serves no clients: an unfit member of a cluster, or a node of a standby'
     - subject: '`cluster_tags`'
       rabbitmq: from the configuration
       brokerd: the same, unless the global parameter of that name is set
@@ -557,19 +557,22 @@
       matches:
         - '^http GET (overview|nodes|vhosts|queues|exchanges|connections|channels|consumers|federation-links)\S* (fields|as \w+ response)(\[0\])?\.\S+: - =>'
     - subject: empty values
-      rabbitmq: '`[]` for a message without properties, and in some answers for no policy; `{}` for an empty table of headers'
-      brokerd: '`{}`, the type that these fields have otherwise; an empty table of headers is omitted'
+      rabbitmq: '`[]` for a message without properties, and in some answers for no policy'
+      brokerd: '`{}`, the type that these fields have otherwise'
       matches:
         - '^http .*\.(effective_policy_definition|properties): \[\] => \{\}$'
-        - '^http .*\.properties\.headers: \{\} => -$'
     - subject: '`disk_reads`, `disk_writes` of the overview'
       rabbitmq: messages
       brokerd: blocks that were loaded, and group commits
-    - subject: '`properties_key` of a binding with arguments; `password_hash`'
-      rabbitmq: end in a hash; salted at random
-      brokerd: another hash; another salt
+    - subject: '`properties_key` of a binding that was made over AMQP with integers of 32 bits'
+      rabbitmq: depends on their width
+      brokerd: is listed as for 64 bits; a request may have either key
       matches:
-        - '^(http|GET binding) .*\.properties_key: "\S*~\S+" => "\S*~\S+"$'
+        - '^http GET .*\.properties_key: "\S*~\S+" => "\S*~\S+"$'
+    - subject: '`password_hash`'
+      rabbitmq: salted at random
+      brokerd: another salt
+      matches:
         - '^http .*\.password_hash: "\S+" => "\S+"$'
     - subject: integers in the arguments of a declaration
       rabbitmq: '64 bits'
@@ -814,7 +817,7 @@
     - subject: '`federation_status`'
       rabbitmq: Erlang terms, for one node
       brokerd: a table, for the cluster
-    - subject: the fields `local_connection`, `local_channel`, `remaining` and `remaining_unacked`
+    - subject: the fields `local_connection` and `local_channel`
       rabbitmq: present
       brokerd: missing
       matches:

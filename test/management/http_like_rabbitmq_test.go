@@ -1,6 +1,7 @@
 package management
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -59,7 +61,12 @@ func TestAnswersOfRabbitMQWaitForTheUpgrade(t *testing.T) {
 		step{"PUT", "/api/vhosts/bare", `{}`, 201, ""},
 		step{"GET", "/api/definitions/bare", "", 200, `"metadata":{`},
 		step{"POST", "/api/definitions", unusable, 204, ""},
-		step{"GET", "/api/users/u", "", 200, `"password_hash":""`})
+		step{"GET", "/api/users/u", "", 200, `"password_hash":"AAAA"`},
+		step{"PUT", "/api/users/u", `{"password_hash":"BBBB","hashing_algorithm":"other","tags":"management"}`, 204, ""},
+		step{"GET", "/api/definitions", "", 200, `"password_hash":"BBBB"`})
+	if meta.VerifyPassword(r.node.Broker().State().User("u"), "") {
+		t.Error("a malformed hash matches the empty password")
+	}
 }
 
 func TestOperatorPoliciesAsParameters(t *testing.T) {
@@ -152,4 +159,77 @@ func TestPropertiesKeyWithoutEscaping(t *testing.T) {
 		key := r.get(pair).([]any)[0].(map[string]any)["properties_key"].(string)
 		r.expect(step{"DELETE", pair + "/%23", "", 404, ""}, step{"DELETE", pair + "/" + key, "", 204, ""})
 	}
+}
+
+func TestPropertiesKeysAndEmptyHeadersAroundTheUpgrade(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t, withRabbitTools, testcluster.UpgradedFrom(t, meta.Release05))
+	const pair = "/api/bindings/%2F/e/amq.topic/q/q"
+	bind := step{"POST", pair, `{"routing_key":"k","arguments":{"a":1}}`, 201, ""}
+	pass := func(properties, want string) {
+		r.expect(step{"POST", "/api/exchanges/%2F/amq.default/publish",
+			`{"routing_key":"q","payload":"","payload_encoding":"string","properties":` + properties + `}`, 200, "true"},
+			step{"POST", "/api/queues/%2F/q/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`, 200, `"properties":` + want})
+	}
+	r.expect(step{"PUT", "/api/queues/%2F/q", `{}`, 201, ""}, bind)
+	old := r.get(pair).([]any)[0].(map[string]any)["properties_key"].(string)
+	if old == "k~Ajat_Q" {
+		t.Error("the key has changed before the upgrade is finished")
+	}
+	pass(`{"headers":{}}`, `{}`)
+
+	testmust.Succeed(t, r.node.Broker().Admin().SetBehaviour(t.Context(), meta.Release06, "a test"))
+	for _, key := range []string{old, "k~Ajat_Q", "k~rnJaMg"} {
+		r.expect(bind, step{"GET", pair, "", 200, `"k~Ajat_Q"`}, step{"DELETE", pair + "/" + key, "", 204, ""}, step{"GET", pair, "", 200, "[]"})
+	}
+	pass(`{"headers":{}}`, `{"headers":{}}`)
+	pass(`{}`, `{}`)
+}
+
+func TestShovelShowsWhatRemains(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t)
+	r.expect(step{"PUT", "/api/parameters/shovel/%2F/s",
+		`{"value":{"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://","dest-queue":"b","src-delete-after":3}}`, 201, ""})
+	r.shows("/api/shovels", `"remaining":3,"remaining_unacked":3`)
+	testmust.Succeed(t, r.channel().Publish("", "a", false, false, amqp.Publishing{}))
+	r.shows("/api/shovels", `"remaining":2,"remaining_unacked":2`)
+}
+
+func TestAlivenessOfAnUnfitSingleNode(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t, withRabbitTools, func(c *config.Config) { c.Store.StallTimeout = 0 })
+	r.node.Broker().Cluster().SetUnfit(membership.CauseDisk, errors.New("the disk hangs"))
+	r.expect(step{"GET", "/api/aliveness-test/%2F", "", 200, "ok"}, step{"GET", "/api/health/checks/is-in-service", "", 503, "hangs"})
+}
+
+func TestRefusedMembersLikeRabbitMQ(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 3, withRabbitTools)
+		stays, lost := c.Nodes[0], c.Nodes[2]
+		at := func(n *testcluster.Node) *httpRig { return &httpRig{t: t, node: n.Node(), http: c.HTTPClient()} }
+		const on = "/api/queues/quorum/replicas/on/"
+		at(lost).expect(step{"PUT", "/api/queues/%2F/q", `{"durable":true,"arguments":{"x-queue-type":"quorum",
+			"x-quorum-initial-group-size":1,"x-queue-leader-locator":"client-local"}}`, 201, ""},
+			step{"DELETE", "/api/queues/quorum/%2F/q/replicas/delete", `{"node":"` + lost.Name + `"}`, 503, "the only copy"},
+			step{"DELETE", on + lost.Name + "/shrink", "", 400, "the only copy"})
+		lost.Kill()
+		time.Sleep(30 * time.Second) // of fake time, in which the others notice
+		const all = `{"vhost_pattern":"/","queue_pattern":"^q$","strategy":"all"}`
+		r := at(stays)
+		r.expect(step{"POST", on + lost.Name + "/grow", all, 400, "down"}, step{"POST", on + stays.Name + "/grow", all, 204, ""})
+		if a := r.ask("", "POST", on+stays.Name+"/grow", all); !strings.Contains(a.header.Get("Warning"), "no majority") {
+			t.Errorf("got %v, want the cause in a header", a)
+		}
+	})
+}
+
+func TestUnknownKeysAndUnusedFilesLikeRabbitMQ(t *testing.T) {
+	t.Parallel()
+	const upstream = "/api/parameters/federation-upstream/%2F/u"
+	startHTTP(t, withRabbitTools).expect(
+		step{"PUT", "/api/policies/%2F/p", `{"pattern":"","definition":{"max-length":1,"odd":1}}`, 400, `[\"odd\"] are not recognised`},
+		step{"PUT", upstream, `{"value":{"uri":"amqp://127.0.0.1?keyfile=/absent"}}`, 201, ""},
+		step{"PUT", upstream, `{"value":{"uri":"amqps://127.0.0.1?keyfile=/absent"}}`, 400, "needs certfile"})
 }

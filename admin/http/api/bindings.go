@@ -4,20 +4,22 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/binary"
 	"iter"
 	"net/url"
 	"strings"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // propertiesKey identifies a binding between two ends, by routing key and argument digest.
-func propertiesKey(b *meta.Binding) string {
+func propertiesKey(b *meta.Binding, of digest) string {
 	key := quotePlus(b.RoutingKey)
 	if len(b.Arguments) > 0 {
-		return key + "~" + argumentsDigest(b.Arguments)
+		return key + "~" + of(b.Arguments)
 	}
 	return cmp.Or(key, "~")
 }
@@ -27,20 +29,44 @@ func quotePlus(s string) string { return strings.ReplaceAll(url.QueryEscape(s), 
 
 const digestLength = 6
 
-func argumentsDigest(arguments []byte) string {
+// digest returns the end of a properties key.
+type digest func(arguments []byte) string
+
+func ownDigest(arguments []byte) string {
 	sum := sha256.Sum256(arguments)
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:digestLength]
 }
 
+// rabbitDigest is RabbitMQ's digest for a binding that was made over HTTP or imported, which gives
+// all integers 64 bits there. Terraform keeps it in its state.
+func rabbitDigest(arguments []byte) string { return erlangDigest(erlangHash{long: true}, arguments) }
+
+// rabbitAMQPDigest is RabbitMQ's digest for a binding that was made over AMQP.
+func rabbitAMQPDigest(arguments []byte) string { return erlangDigest(erlangHash{}, arguments) }
+
+func erlangDigest(h erlangHash, arguments []byte) string {
+	t, _ := wire.ParseTable(wire.Canonical(arguments)) // checked before they were stored
+	h.table(t)
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, h.sum))
+}
+
+// shownKey returns the properties key for an answer. A request may have any digest.
+func (c *call) shownKey(b *meta.Binding) string {
+	if c.likeRabbitMQ() {
+		return propertiesKey(b, rabbitDigest)
+	}
+	return propertiesKey(b, ownDigest)
+}
+
 // likeness rates how well a key in a path names b; 0 is not at all. Many clients, such as Ansible, do
 // not escape the properties key for the path, so its routing key arrives partly or wholly decoded.
-func likeness(b *meta.Binding, key string) int {
-	if key == propertiesKey(b) {
+func likeness(b *meta.Binding, key string, of digest) int {
+	if key == propertiesKey(b, of) {
 		return 3
 	}
 	named := b.RoutingKey != ""
 	if len(b.Arguments) > 0 {
-		key, named = strings.CutSuffix(key, "~"+argumentsDigest(b.Arguments))
+		key, named = strings.CutSuffix(key, "~"+of(b.Arguments))
 	}
 	switch decoded, err := url.QueryUnescape(key); {
 	case named && key == b.RoutingKey:
@@ -56,7 +82,7 @@ func implicit(vhost, queue string) *meta.Binding {
 	return &meta.Binding{VHost: vhost, Destination: queue, DestinationKind: meta.ToQueue, RoutingKey: queue}
 }
 
-func showBinding(b *meta.Binding, only *columns) *object {
+func (c *call) showBinding(b *meta.Binding, only *columns) *object {
 	o := newObject(only, 7)
 	o.add("source", b.Source)
 	o.add("vhost", b.VHost)
@@ -66,14 +92,14 @@ func showBinding(b *meta.Binding, only *columns) *object {
 	if only.has("arguments") {
 		o.add("arguments", shown(admin.Fields(b.Arguments)))
 	}
-	o.add("properties_key", propertiesKey(b))
+	o.add("properties_key", c.shownKey(b))
 	return o
 }
 
 func listBindings(c *call) (any, error) {
 	return answerItems(c, inVHosts(c, func(vhost string) iter.Seq[*meta.Binding] {
 		return concat(c.bindingsFrom(vhost, ""), c.state().BindingsIn(vhost))
-	}), showBinding)
+	}), c.showBinding)
 }
 
 // bindingsFrom yields the bindings of an exchange, which may be the default exchange.
@@ -92,15 +118,15 @@ func (c *call) bindingsFrom(vhost, source string) iter.Seq[*meta.Binding] {
 
 func listQueueBindings(c *call) (any, error) {
 	vhost, queue := c.params["vhost"], c.params["name"]
-	return answerItems(c, prepend(implicit(vhost, queue), c.state().BindingsTo(vhost, meta.ToQueue, queue)), showBinding)
+	return answerItems(c, prepend(implicit(vhost, queue), c.state().BindingsTo(vhost, meta.ToQueue, queue)), c.showBinding)
 }
 
 func listExchangeSources(c *call) (any, error) {
-	return answerItems(c, c.bindingsFrom(c.params["vhost"], c.exchangeName("name")), showBinding)
+	return answerItems(c, c.bindingsFrom(c.params["vhost"], c.exchangeName("name")), c.showBinding)
 }
 
 func listExchangeDestinations(c *call) (any, error) {
-	return answerItems(c, c.state().BindingsTo(c.params["vhost"], meta.ToExchange, c.exchangeName("name")), showBinding)
+	return answerItems(c, c.state().BindingsTo(c.params["vhost"], meta.ToExchange, c.exchangeName("name")), c.showBinding)
 }
 
 // pair returns the two ends of the binding in the path.
@@ -130,7 +156,7 @@ func listPairBindings(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return answerItems(c, bindings, showBinding)
+	return answerItems(c, bindings, c.showBinding)
 }
 
 func (c *call) findBinding() (*meta.Binding, error) {
@@ -141,8 +167,10 @@ func (c *call) findBinding() (*meta.Binding, error) {
 	var found *meta.Binding
 	best := 0
 	for b := range bindings {
-		if n := likeness(b, c.params["key"]); n > best {
-			found, best = b, n
+		for _, of := range []digest{ownDigest, rabbitDigest, rabbitAMQPDigest} {
+			if n := likeness(b, c.params["key"], of); n > best {
+				found, best = b, n
+			}
 		}
 	}
 	if found == nil {
@@ -156,7 +184,7 @@ func getBinding(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return showBinding(b, nil), nil
+	return c.showBinding(b, nil), nil
 }
 
 var destinationTypes = map[meta.DestinationKind]adminv1.DestinationType{
@@ -187,7 +215,7 @@ func postBinding(c *call) (any, error) {
 	for stored := range c.state().BindingsFrom(b.Vhost, source) {
 		if stored.Destination == destination && stored.DestinationKind == kind && stored.RoutingKey == b.RoutingKey &&
 			string(appendJSON(nil, shown(admin.Fields(stored.Arguments)))) == want {
-			return located(url.PathEscape(c.params["destination"]) + "/" + url.QueryEscape(propertiesKey(stored))), nil
+			return located(url.PathEscape(c.params["destination"]) + "/" + url.QueryEscape(c.shownKey(stored))), nil
 		}
 	}
 	return created(true), nil // already deleted again

@@ -274,7 +274,9 @@ func testAliveness(c *call) (any, error) {
 	if !c.likeRabbitMQ() {
 		return passMessage(c)
 	}
-	if u := c.api.Broker.Cluster().Unfit(); u != nil {
+	// RabbitMQ only opens a channel. A single node with a bad disk still allows that.
+	nodes := c.api.Broker.Cluster()
+	if u := nodes.Unfit(); u != nil && (u.Cause != membership.CauseDisk || nodes.Withdrawn()) {
 		return failed(u.Error())
 	}
 	if !c.state().Serves() {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/slots"
 )
@@ -33,13 +34,35 @@ func TestSegments(t *testing.T) {
 func TestPropertiesKey(t *testing.T) {
 	for key, want := range map[string]string{"": "~", "a.b": "a.b", "~": "%7E", "a/b c": "a%2Fb+c", "größe": "gr%C3%B6%C3%9Fe", "#": "%23"} {
 		b := &meta.Binding{RoutingKey: key}
-		if got := propertiesKey(b); got != want || key != "" && likeness(b, key) == 0 {
+		if got := propertiesKey(b, ownDigest); got != want || key != "" && likeness(b, key, ownDigest) == 0 {
 			t.Errorf("%q: %q, want %q", key, got, want)
 		}
 	}
 	one, two := &meta.Binding{RoutingKey: "k", Arguments: []byte{1}}, &meta.Binding{RoutingKey: "k", Arguments: []byte{2}}
-	if key := propertiesKey(one); len(key) != len("k~")+digestLength || propertiesKey(two) == key || likeness(one, "k") > 0 {
+	if key := propertiesKey(one, ownDigest); len(key) != len("k~")+digestLength || propertiesKey(two, ownDigest) == key || likeness(one, "k", ownDigest) > 0 {
 		t.Errorf("with arguments: %q", key)
+	}
+}
+
+// The digests are those that Erlang 27 computes.
+func TestDigestOfRabbitMQ(t *testing.T) {
+	long := wire.Int64
+	for want, arguments := range map[string]wire.Table{
+		"Ajat_Q": {{Name: "a", Value: wire.Int32(1)}},
+		"J8S_dg": {{Name: "x-match", Value: wire.String("")}, {Name: "colour", Value: wire.String("a text of 23 characters")}},
+		"0Er1Rg": {{Name: "n", Value: wire.ArrayValue(long(0), long(-1), long(1<<27-1), long(1<<27), long(-1<<27), long(-1<<27-1),
+			long(-1<<63), wire.Timestamp(1<<64-1))}},
+		"_5YR5g": {{Name: "t", Value: wire.TableValue(wire.Table{
+			{Name: "z", Value: wire.Bool(true)},
+			{Name: "e", Value: wire.ArrayValue()},
+			{Name: "d", Value: wire.Double(-1.5)},
+			{Name: "v", Value: wire.Value{Kind: wire.KindVoid}},
+			{Name: "m", Value: wire.Value{Kind: wire.KindDecimal, Scale: 2, Int: 314}},
+		})}},
+	} {
+		if got := rabbitDigest(arguments.Encode()); got != want {
+			t.Errorf("%v: got %s, want %s", arguments, got, want)
+		}
 	}
 }
 

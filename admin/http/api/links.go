@@ -85,6 +85,8 @@ func showShovel(l *adminv1.Link, only *columns) *object {
 	if state == "running" || state == "blocked" {
 		o.add("blocked_status", state)
 	}
+	o.add("remaining", client.RabbitRemaining(l))
+	o.add("remaining_unacked", client.RabbitRemainingUnacked(l))
 	addText(o, "reason", l.GetError())
 	end := func(prefix string, e *adminv1.LinkEnd) {
 		addText(o, prefix+"uri", e.GetUri())

@@ -43,7 +43,7 @@ func publish(c *call) (any, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	if m.Properties, err = readProperties(f.values["properties"]); err != nil {
+	if m.Properties, err = c.readProperties(f.values["properties"]); err != nil {
 		return nil, err
 	}
 	r, err := adminv1.NewMessageServiceClient(c.admin).PublishMessage(c.ctx(), m)
@@ -61,7 +61,7 @@ func publish(c *call) (any, error) {
 }
 
 // readProperties ignores unknown properties.
-func readProperties(v any) (*adminv1.Properties, error) {
+func (c *call) readProperties(v any) (*adminv1.Properties, error) {
 	m, ok := v.(map[string]any)
 	if !ok {
 		return nil, bad("properties: want an object")
@@ -104,6 +104,7 @@ func readProperties(v any) (*adminv1.Properties, error) {
 	}
 	var err error
 	p.Headers, err = table("properties.headers", m["headers"])
+	p.EmptyHeaders = m["headers"] != nil && len(p.Headers) == 0 && c.likeRabbitMQ()
 	return p, err
 }
 
@@ -157,8 +158,13 @@ func getMessages(c *call) (any, error) {
 	list := make([]*object, len(r.GetMessages()))
 	for i, m := range r.GetMessages() {
 		body := m.GetBody()[:min(int64(len(m.GetBody())), max(shownBytes, 0))]
+		p := deliveredProperties(m)
+		properties := showProperties(p)
+		if p.GetEmptyHeaders() && len(p.GetHeaders()) == 0 && c.likeRabbitMQ() {
+			properties.add("headers", obj())
+		}
 		o := obj("payload_bytes", m.GetBodySize(), "redelivered", m.GetRedelivered(), "exchange", m.GetExchange(), "routing_key", m.GetRoutingKey(),
-			"message_count", r.GetRemaining()+uint64(len(list)-1-i), "properties", showProperties(deliveredProperties(m)))
+			"message_count", r.GetRemaining()+uint64(len(list)-1-i), "properties", properties)
 		addPayload(o, body, encoding == encodedAuto && utf8.Valid(body))
 		list[i] = o
 	}

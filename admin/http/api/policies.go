@@ -3,12 +3,16 @@ package api
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -56,10 +60,23 @@ func putPolicy(c *call) (any, error) {
 func storePolicy(c *call, p *adminv1.Policy) (any, error) {
 	r, err := adminv1.NewPolicyServiceClient(c.admin).PutPolicy(c.ctx(), &adminv1.PutPolicyRequest{Policy: p})
 	if s := status.Convert(err); s.Code() == codes.InvalidArgument && c.likeRabbitMQ() {
-		return nil, bad("Validation failed\n\n%s\n", s.Message())
+		return nil, bad("Validation failed\n\n%s%s\n", unrecognised(p.GetDefinition()), s.Message())
 	}
 	c.warn(r.GetWarnings())
 	return created(r.GetCreated()), err
+}
+
+// unrecognised returns a line with RabbitMQ's words for the unknown keys of a definition, or "".
+func unrecognised(definition string) string {
+	var given map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(definition), &given) // anything but an object has no keys
+	for _, key := range policy.Keys() {
+		delete(given, key)
+	}
+	if len(given) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%q are not recognised policy settings\n", slices.Sorted(maps.Keys(given)))
 }
 
 // readPolicy reads a policy from the body of the request. The path has its name.

@@ -2,9 +2,13 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	nethttp "net/http"
 	"regexp"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -90,7 +94,11 @@ func changeMember(c *call) (any, error) {
 	if _, err := c.api.Broker.Cluster().FindNode(r.Node); err != nil {
 		return nil, bad("Node is not a cluster member: %s", r.Node)
 	}
-	return c.changeMembers(r, f)
+	answer, err := c.changeMembers(r, f)
+	if status.Code(err) == codes.FailedPrecondition && c.likeRabbitMQ() {
+		err = status.Error(codes.Unavailable, status.Convert(err).Message())
+	}
+	return answer, err
 }
 
 // growQueues gives the matching queues a member on the node of the path.
@@ -105,13 +113,21 @@ func growQueues(c *call) (any, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	return c.changeMembers(r, f)
+	answer, err := c.changeMembers(r, f)
+	if errors.Is(err, errSomeUnchanged) && c.likeRabbitMQ() {
+		c.warn([]string{c.problemOf(err).reason})
+		return answer, nil
+	}
+	return answer, err
 }
 
-// shrinkQueues removes the node of the path from all queues.
+// shrinkQueues removes the node of the path from all queues. Unlike RabbitMQ it always reports a
+// failure, because the caller would go on to discard a node that may have the only copy.
 func shrinkQueues(c *call) (any, error) {
 	return c.changeMembers(&adminv1.ChangeMembersRequest{Node: c.params["node"]}, &fields{})
 }
+
+var errSomeUnchanged = errors.New("some queues keep their members")
 
 // changeMembers adds members on POST and removes them on DELETE. If one of several queues cannot be
 // changed the others are, and the answer names it.
@@ -129,7 +145,7 @@ func (c *call) changeMembers(r *adminv1.ChangeMembersRequest, body *fields) (ans
 			if q.GetError() != "" {
 				err = bad("queue '%s' in vhost '%s' keeps its members: %s", q.GetName(), q.GetVhost(), q.GetError())
 				c.api.log.Warn("changing members failed", "error", err) // the client may be gone
-				break
+				return errors.Join(errSomeUnchanged, err)
 			}
 		}
 		return err

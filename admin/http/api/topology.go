@@ -41,7 +41,7 @@ func getTopology(c *call) (any, error) {
 	}
 	for b := range concat(c.around(), c.tappedAround()) {
 		if total++; len(bindings) < mostShown {
-			bindings = append(bindings, showBinding(b, nil))
+			bindings = append(bindings, c.showBinding(b, nil))
 			add(end{meta.ToExchange, b.Source})
 			add(end{b.DestinationKind, b.Destination})
 		}

@@ -26,7 +26,10 @@ var shovelStatusColumns = slices.Concat(output.Columns[*adminv1.Link]{
 	{Name: "last_changed", Get: lastChanged},
 	{Name: "forwarded", Get: func(l *adminv1.Link) any { return l.GetForwarded() }},
 	{Name: "pending", Get: func(l *adminv1.Link) any { return l.GetPending() }},
-}, endColumns("source", (*adminv1.Link).GetSource), endColumns("destination", (*adminv1.Link).GetDestination))
+}, endColumns("source", (*adminv1.Link).GetSource), endColumns("destination", (*adminv1.Link).GetDestination), output.Columns[*adminv1.Link]{
+	{Name: "remaining", Get: client.RabbitRemaining},
+	{Name: "remaining_unacked", Get: client.RabbitRemainingUnacked},
+})
 
 func endColumns(name string, end func(*adminv1.Link) *adminv1.LinkEnd) output.Columns[*adminv1.Link] {
 	return output.Columns[*adminv1.Link]{

@@ -271,7 +271,9 @@ type Link struct {
 	// Tag with which a federation link consumes.
 	ConsumerTag string `protobuf:"bytes,18,opt,name=consumer_tag,json=consumerTag,proto3" json:"consumer_tag,omitempty"`
 	// Its latest error, even if it has recovered since.
-	LastError     string `protobuf:"bytes,19,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	LastError string `protobuf:"bytes,19,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	// Messages that a shovel has to move before it deletes itself; absent without a limit, or before it has connected.
+	Remaining     *uint64 `protobuf:"varint,20,opt,name=remaining,proto3,oneof" json:"remaining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -437,6 +439,13 @@ func (x *Link) GetLastError() string {
 		return x.LastError
 	}
 	return ""
+}
+
+func (x *Link) GetRemaining() uint64 {
+	if x != nil && x.Remaining != nil {
+		return *x.Remaining
+	}
+	return 0
 }
 
 // ListLinksRequest asks for links.
@@ -707,7 +716,7 @@ const file_proto_admin_v1_link_proto_rawDesc = "" +
 	"\bexchange\x18\x04 \x01(\tR\bexchange\x12\x1f\n" +
 	"\vrouting_key\x18\x05 \x01(\tR\n" +
 	"routingKey\x12\x18\n" +
-	"\aaddress\x18\x06 \x01(\tR\aaddress\"\x98\x05\n" +
+	"\aaddress\x18\x06 \x01(\tR\aaddress\"\xc9\x05\n" +
 	"\x04Link\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.brokerd.admin.v1.LinkKindR\x04kind\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x12\n" +
@@ -729,7 +738,10 @@ const file_proto_admin_v1_link_proto_rawDesc = "" +
 	"\x06policy\x18\x11 \x01(\tR\x06policy\x12!\n" +
 	"\fconsumer_tag\x18\x12 \x01(\tR\vconsumerTag\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\x13 \x01(\tR\tlastError\"\xb3\x01\n" +
+	"last_error\x18\x13 \x01(\tR\tlastError\x12!\n" +
+	"\tremaining\x18\x14 \x01(\x04H\x00R\tremaining\x88\x01\x01B\f\n" +
+	"\n" +
+	"_remaining\"\xb3\x01\n" +
 	"\x10ListLinksRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -815,6 +827,7 @@ func file_proto_admin_v1_link_proto_init() {
 	if File_proto_admin_v1_link_proto != nil {
 		return
 	}
+	file_proto_admin_v1_link_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -125,7 +125,9 @@ type Properties struct {
 	// What sent it.
 	AppId *string `protobuf:"bytes,13,opt,name=app_id,json=appId,proto3,oneof" json:"app_id,omitempty"`
 	// Of the property cluster-id, which the specification no longer has.
-	ClusterId     *string `protobuf:"bytes,14,opt,name=cluster_id,json=clusterId,proto3,oneof" json:"cluster_id,omitempty"`
+	ClusterId *string `protobuf:"bytes,14,opt,name=cluster_id,json=clusterId,proto3,oneof" json:"cluster_id,omitempty"`
+	// Whether the message has a table of headers even though there are none.
+	EmptyHeaders  bool `protobuf:"varint,15,opt,name=empty_headers,json=emptyHeaders,proto3" json:"empty_headers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -256,6 +258,13 @@ func (x *Properties) GetClusterId() string {
 		return *x.ClusterId
 	}
 	return ""
+}
+
+func (x *Properties) GetEmptyHeaders() bool {
+	if x != nil {
+		return x.EmptyHeaders
+	}
+	return false
 }
 
 // Message is a message in a queue.
@@ -1262,7 +1271,7 @@ var File_proto_admin_v1_message_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_message_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/message.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"\xc1\x06\n" +
+	"\x1cproto/admin/v1/message.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"\xe6\x06\n" +
 	"\n" +
 	"Properties\x12&\n" +
 	"\fcontent_type\x18\x01 \x01(\tH\x00R\vcontentType\x88\x01\x01\x12.\n" +
@@ -1284,7 +1293,8 @@ const file_proto_admin_v1_message_proto_rawDesc = "" +
 	"\x06app_id\x18\r \x01(\tH\n" +
 	"R\x05appId\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"cluster_id\x18\x0e \x01(\tH\vR\tclusterId\x88\x01\x01\x1aS\n" +
+	"cluster_id\x18\x0e \x01(\tH\vR\tclusterId\x88\x01\x01\x12#\n" +
+	"\rempty_headers\x18\x0f \x01(\bR\femptyHeaders\x1aS\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01B\x0f\n" +
