@@ -29,6 +29,7 @@ func (q *Queue) StandbyCopy() *StandbyCopy { return &q.copy }
 // The result counts once that Apply has succeeded. Errors include ErrUnavailable.
 func (c *StandbyCopy) Inventory() (h *CopyInventory, ticket uint64, err error) {
 	q := c.q
+	c.storeNacked()
 	h, err = &CopyInventory{Probes: map[uint64]uint64{}}, ErrUnavailable
 	q.call(func() {
 		if !q.life.isCopy() || q.inFlight() {

@@ -80,6 +80,7 @@ func (lw *logWriter) segmentDone(s *segment) {
 		q.origins.unstored()
 		lw.discard(s, false) // its bitmap may have been stored
 		b.replace(s, nil)
+		b.nacked = true
 		if q.due(&lw.unstoredTold) {
 			q.logError("messages could not be stored; they stay in memory and their publishers were told", b, s.err)
 		}
@@ -132,11 +133,19 @@ func (lw *logWriter) merge(b *memBlock) {
 	if last.first+last.n < b.count {
 		end = b.position(last.first + last.n)
 	}
-	s := &segment{q: lw.q, blk: b, first: first.first, pos: first.pos, n: n, state: segmentClosed, segmentWrite: &segmentWrite{merged: b.segs}}
-	s.records = b.buf[s.pos:end]
-	s.desc = block.Desc{Base: b.base + uint64(s.first), Count: n, Size: uint32(end - s.pos)}
-	for pos := s.pos; pos < end; pos += block.RecordLen(b.buf[pos:]) {
-		r := b.buf[pos:]
+	lw.writeAsOne(b, first.first, n, first.pos, b.buf[first.pos:end])
+}
+
+// writeAsOne replaces all segments of b, which must be stored, by one that covers them. It has the n
+// records from index first and byte position at on.
+func (lw *logWriter) writeAsOne(b *memBlock, first, n uint32, at int, records []byte) {
+	s := &segment{q: lw.q, blk: b, first: first, pos: at, n: n, state: segmentClosed, segmentWrite: &segmentWrite{records: records}}
+	if len(b.segs) > 0 {
+		s.merged = b.segs
+	}
+	s.desc = block.Desc{Base: b.base + uint64(first), Count: n, Size: uint32(len(records) + len(b.tail))}
+	for pos := 0; pos < len(records); pos += block.RecordLen(records[pos:]) {
+		r := records[pos:]
 		if block.FlagsOf(r)&block.Persistent != 0 {
 			s.desc.Persistent++
 		}

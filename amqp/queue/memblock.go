@@ -41,6 +41,8 @@ type memBlock struct {
 	damageLogged bool
 	// pruned means that logWriter.prune has deleted segments. covered still counts their records.
 	pruned bool
+	// nacked means that the log has refused a segment whose write is not repeated. See storeNacked.
+	nacked bool
 
 	acked       bitset // gone records: acknowledged, discarded or lost; ackedN counts them
 	ackedN      uint32
