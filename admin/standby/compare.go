@@ -204,9 +204,10 @@ func (f *follower) findLost(ctx context.Context, k *kept, c *meta.Queue, own, so
 	case c.IsStream():
 		return f.findLostOfStream(ctx, k, &own.Holding.Stream, &source.Holding.Stream)
 	case c.Role() == meta.RoleMQTTStore:
-		k.Messages = uint64(len(own.Holding.Digests) - len(source.Holding.Digests))
+		rest := f.probeCopy(ctx, k, source.Holding)
+		k.Messages = rest.Taken
 		k.Apart = k.Apart || k.Messages > 0
-		return nil
+		return rest.err()
 	}
 	lost, common := own.Holding.Queue, &source.Holding.Queue
 	if len(common.Present) == 0 {
@@ -266,7 +267,8 @@ func (f *follower) probeCopy(ctx context.Context, k *kept, h holding) *receipt {
 }
 
 // probe describes what a queue has of p.Probe, without changing it. For a stream it returns the
-// fingerprint before that offset, and in Taken the number of messages from there on.
+// fingerprint before that offset, and in Taken the number of messages from there on. For an MQTT store,
+// Taken counts the messages that p.Probe lacks.
 func probe(_ context.Context, e *cluster.Engine, p *parcel, r *receipt) (err error) {
 	switch {
 	case e.Stream != nil:
@@ -277,6 +279,7 @@ func probe(_ context.Context, e *cluster.Engine, p *parcel, r *receipt) (err err
 		return err
 	case e.MQTT != nil:
 		r.Holding.Digests = e.MQTT.Common(p.Probe.Digests)
+		r.Taken = e.MQTT.CountBeyond(p.Probe.Digests)
 		return nil
 	}
 	r.Holding.Queue, err = e.Queue.StandbySource().Common(p.Probe.Queue.Present)

@@ -70,7 +70,7 @@ type Engine struct {
 	sessions   map[uint64]*session
 	relay      relay
 	parking    parking
-	adopted    map[uint64]bool // the digests of the batches that were handed back in this epoch
+	adopted    map[parcelID]bool // what was handed back in this epoch
 	tombstones tombstones
 	wills      wills
 	feed       *Feed // nil unless a standby follows
@@ -90,7 +90,7 @@ func New(o Options) *Engine {
 	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID},
 		intake: intake{budget: o.Budget}, sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
 	e.opts.States, e.relay.lines = nil, map[uint64]*line{}
-	e.parking.batches, e.adopted = map[uint64]parked{}, map[uint64]bool{}
+	e.parking.batches, e.adopted = map[uint64]parked{}, map[parcelID]bool{}
 	e.tombstones.index, e.tombstones.latest = map[grave]*list.Element{}, map[string]*tombstone{}
 	e.wills = wills{byClient: map[uint64][]*will{}, byRun: map[meta.Owner]map[*will]struct{}{}, succeeded: map[*will]struct{}{}}
 	e.ctx, e.stop = context.WithCancel(context.Background())

@@ -33,12 +33,17 @@ func (e *Engine) digest(r *retained) uint64 {
 	return xxhash.Sum64String(r.topic) ^ xxhash.Sum64(e.record(r))
 }
 
+func setOf(digests []uint64) map[uint64]bool {
+	set := map[uint64]bool{}
+	for _, d := range digests {
+		set[d] = true
+	}
+	return set
+}
+
 // OpenFeed replaces the store's feed by one for a copy with these digests.
 func (e *Engine) OpenFeed(digests []uint64) *Feed {
-	unmatched := map[uint64]bool{}
-	for _, d := range digests {
-		unmatched[d] = true
-	}
+	unmatched := setOf(digests)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.resume()
@@ -51,7 +56,8 @@ func (e *Engine) OpenFeed(digests []uint64) *Feed {
 		}
 	}
 	waiting, _ := e.backlogs()
-	for d := range waiting {
+	for d, b := range waiting {
+		delete(unmatched, b.sum()) // a feed goes by versions
 		if unmatched[d] {
 			delete(unmatched, d)
 			e.feed.waiting[d] = true
@@ -70,7 +76,29 @@ func (e *Engine) Common(digests []uint64) []uint64 {
 		own[e.digest(r)] = true
 	}
 	waiting, _ := e.backlogs()
-	return slices.DeleteFunc(slices.Clone(digests), func(d uint64) bool { return !own[d] && waiting[d] == nil })
+	for d, b := range waiting {
+		own[d] = true
+		own[b.sum()] = !b.lostTarget(e.opts.Deleted) // else a version may name a queue that needs it back
+	}
+	return slices.DeleteFunc(slices.Clone(digests), func(d uint64) bool { return !own[d] })
+}
+
+// CountBeyond returns how many messages of a copy its source lacks, given the source's Common.
+func (e *Engine) CountBeyond(common []uint64) (n uint64) {
+	has := setOf(common)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for r := range sorted.Under(e.retained.Tree, nil) {
+		if !has[e.digest(r)] {
+			n++
+		}
+	}
+	for _, versions := range e.parking.versions() {
+		if slices.ContainsFunc(versions, func(b parked) bool { return !has[b.sum] && !has[b.digest] }) {
+			n += versions[0].count
+		}
+	}
+	return n
 }
 
 // maxDeleted bounds the deleted topics that a feed remembers. Beyond it, the copy is compared anew.
@@ -140,8 +168,8 @@ func (f *Feed) Read(u *Update, limit int, sessions bool) (n int, behind bool, _ 
 	return n, behind, nil
 }
 
-// BeginCopy returns a digest for each message of a copy; those of a batch share one. It deletes the
-// states of sessions: an outdated one would take new messages for repeated ones.
+// BeginCopy returns the digests of a copy's retained messages, batches and versions of batches. It
+// deletes the states of sessions: an outdated one would take new messages for repeated ones.
 func (e *Engine) BeginCopy() (digests []uint64) {
 	e.change(func() {
 		for _, s := range e.sessions {
@@ -152,7 +180,7 @@ func (e *Engine) BeginCopy() (digests []uint64) {
 			digests = append(digests, e.digest(r))
 		}
 		for d, b := range e.parking.batches {
-			digests = append(digests, slices.Repeat([]uint64{d}, int(b.count))...)
+			digests = append(digests, d, b.sum)
 		}
 	})
 	return digests

@@ -5,6 +5,10 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/brokerd/brokerd/amqp/block"
 )
 
 // The store of a standby parks the batches that wait at its primary, because the copies of their queues
@@ -21,6 +25,7 @@ type parked struct {
 	// revision is that of the pairing when it arrived. A node with an earlier one may not know yet that
 	// its cluster has become a standby.
 	revision uint64
+	sum      uint64 // batch.sum; not stored
 }
 
 // parking is guarded by Engine.mu.
@@ -31,6 +36,21 @@ type parking struct {
 
 func (p *parking) inOrder() []parked {
 	return slices.SortedFunc(maps.Values(p.batches), func(a, b parked) int { return cmp.Compare(a.first, b.first) })
+}
+
+// versions groups inOrder by batch. A copy has several versions of one, because it keeps that of the
+// last complete round until the next.
+func (p *parking) versions() (groups [][]parked) {
+	index := map[uint64]int{}
+	for _, b := range p.inOrder() {
+		if i, seen := index[b.sum]; seen {
+			groups[i] = append(groups[i], b)
+		} else {
+			index[b.sum] = len(groups)
+			groups = append(groups, []parked{b})
+		}
+	}
+	return groups
 }
 
 // Parked returns the digests of the batches that a copy holds for its source.
@@ -52,11 +72,13 @@ func (e *Engine) park(w Waiting) {
 }
 
 func (f *fields) parked(p place) parked {
-	return parked{p, f.number(), f.number(), f.number(), f.number()}
+	return parked{place: p, digest: f.number(), first: f.number(), count: f.number(), revision: f.number()}
 }
 
 func (e *Engine) loadParked(p place, f fields) {
 	b := f.parked(p)
+	_, value := splitWaiting(f)
+	b.sum = xxhash.Sum64(value)
 	e.parking.batches[b.digest] = b
 	e.watchRole()
 }
@@ -105,19 +127,38 @@ func (e *Engine) resume() {
 	if !state.Serves() {
 		return
 	}
-	for _, b := range e.parking.inOrder() {
-		w, ok := e.readParked(b)
-		if !ok || state.Pairing().Revision < b.revision {
+	for _, versions := range e.parking.versions() {
+		if !e.resumeBatch(versions, state.Pairing().Revision) {
 			return
 		}
-		messages := e.decode(w.Data)
-		if len(messages) == 0 { // their queues are deleted
-			e.dropParked(b.digest)
-			continue
+	}
+}
+
+// resumeBatch relays a batch once to each queue that any of its versions names, since the copy of a
+// queue may lack what its source has taken. It returns false if the batch must stay parked for now.
+func (e *Engine) resumeBatch(versions []parked, revision uint64) bool {
+	queues := map[uint64]string{}
+	var value fields
+	var parts []block.Desc
+	for _, b := range versions {
+		w, ok := e.readParked(b)
+		if !ok || revision < b.revision {
+			return false
 		}
+		var named map[uint64]string
+		named, value = splitWaiting(w.Data)
+		maps.Copy(queues, named)
+		parts = append(parts, b.parts()...)
+	}
+	if messages := e.decode(queues, value); len(messages) > 0 {
 		op := e.accept(messages)
-		op.Remove = b.parts() // in one entry, so that the next leader finds exactly one of them
+		op.Remove = parts // in one entry, so that the next leader finds the batch either parked or accepted
 		e.opts.Log.Submit(op)
+	} else { // their queues are deleted
+		e.values.remove(parts)
+	}
+	for _, b := range versions {
 		delete(e.parking.batches, b.digest)
 	}
+	return true
 }

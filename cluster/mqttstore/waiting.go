@@ -2,6 +2,7 @@ package mqttstore
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -11,8 +12,10 @@ import (
 )
 
 // Waiting is a batch of QoS 2 messages that some queues have yet to take, as another cluster gets it.
+// A batch has a version for each set of such queues. The set shrinks when one of them takes the batch,
+// and a new leader begins with all of them again. batch.sum is the same in all versions.
 type Waiting struct {
-	Digest uint64 // changes when one of the queues has taken it
+	Digest uint64 // of the version
 	First  uint64 // orders the batches of a store
 	Count  uint64 // of its messages
 	Data   []byte // the IDs and names of those queues as one field, and then the fields of tagBatch
@@ -63,6 +66,21 @@ func (b *batch) sum() uint64 {
 	return b.hash
 }
 
+// lostTarget reports whether one of the queues of b is deleted, and so may never have got it.
+func (b *batch) lostTarget(deleted func(queue uint64) bool) bool {
+	f := fields(b.value)
+	f.number()
+	for len(f) > 0 {
+		f.bytes()
+		for range f.number() {
+			if id := f.number(); id != tapped && deleted(id) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 func (b *backlog) encode() Waiting {
 	var names []byte
 	for _, q := range b.queues {
@@ -71,13 +89,22 @@ func (b *backlog) encode() Waiting {
 	return Waiting{Digest: b.digest, First: b.first, Count: uint64(b.count), Data: append(appendBytes(nil, names), b.value...)}
 }
 
-// decode returns the messages of Waiting.Data for the queues of this cluster. They count as
-// redelivered, because the other cluster may have relayed them since.
-func (e *Engine) decode(data fields) (list []Message) {
-	state, own := e.opts.State(), map[uint64]*meta.Queue{}
+// splitWaiting returns the parts of Waiting.Data: the names of the queues by their IDs, and the batch.
+func splitWaiting(data fields) (queues map[uint64]string, value fields) {
+	queues = map[uint64]string{}
 	for names := fields(data.bytes()); len(names) > 0; {
 		id := names.number()
-		own[id] = state.AnyQueue(e.opts.VHost, string(names.bytes()))
+		queues[id] = string(names.bytes())
+	}
+	return queues, data
+}
+
+// decode returns the messages of another cluster's batch for the namesakes of queues. They count as
+// redelivered, because the other cluster may have relayed them since.
+func (e *Engine) decode(queues map[uint64]string, data fields) (list []Message) {
+	state, own := e.opts.State(), map[uint64]*meta.Queue{}
+	for id, name := range queues {
+		own[id] = state.AnyQueue(e.opts.VHost, name)
 	}
 	data.number() // they get new numbers
 	for len(data) > 0 {
@@ -129,16 +156,28 @@ func (f *Feed) ReadWaiting(last uint64, admit func(bytes int) bool) (list []Wait
 	return list, unsure
 }
 
-// adoptWaiting accepts the batches that a standby hands back, unless this store has them.
+// parcelID names the part of a batch for one queue.
+type parcelID struct{ sum, queue uint64 }
+
+// adoptWaiting accepts the batches that a standby hands back, once for each queue. A batch that this
+// store still has reaches its queues anyway, except those that were lost and declared again.
 func (e *Engine) adoptWaiting(list []Waiting) {
-	own, _ := e.backlogs()
+	waiting, _ := e.backlogs()
+	own := map[uint64]bool{}
+	for _, b := range waiting {
+		own[b.sum()] = true
+	}
 	for _, w := range list {
-		if own[w.Digest] != nil || e.adopted[w.Digest] {
-			continue
-		}
-		if messages := e.decode(w.Data); len(messages) > 0 {
+		queues, value := splitWaiting(w.Data)
+		sum := xxhash.Sum64(value)
+		maps.DeleteFunc(queues, func(id uint64, _ string) bool {
+			return e.adopted[parcelID{sum, id}] || (own[sum] && !e.opts.Deleted(id))
+		})
+		if messages := e.decode(queues, value); len(messages) > 0 {
 			e.opts.Log.Submit(e.accept(messages))
-			e.adopted[w.Digest] = true
+			for id := range queues {
+				e.adopted[parcelID{sum, id}] = true
+			}
 		}
 	}
 }

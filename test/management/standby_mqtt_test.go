@@ -7,6 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testnet"
@@ -25,6 +26,15 @@ func (s *site) sendExactlyOnce(payloads ...string) {
 			s.ok(c.Await(wiremqtt.TypePubcomp))
 		}
 	})
+}
+
+// declareNarrow declares a queue for the topic "t", which a policy limits to one message.
+func (s *site) declareNarrow(name, kind string) {
+	s.t.Helper()
+	s.propose(meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: name, Pattern: "^" + name + "$", ApplyTo: "queues",
+		Definition: []byte(`{"max-length":1,"overflow":"reject-publish"}`)}})
+	s.declare(name, kind, nil)
+	s.must(s.channel().QueueBind(name, "t", "amq.topic", false, nil))
 }
 
 // congestedPair returns a complete copy of a primary whose queue "roomy" has the messages 1 to 3. Its
@@ -111,13 +121,33 @@ func TestLostQoS2IsHandedBack(t *testing.T) {
 		older := a.snapshot(a.Nodes[0])
 		a.sendExactlyOnce("lost")
 		b.awaitCopy()
-		between(a, b, (*testnet.Proxy).Cut)
 		a.startFrom(a.Nodes[0], older)
-		time.Sleep(5 * time.Second) // the store offers its messages to both queues again
-		between(a, b, (*testnet.Proxy).Mend)
 		b.awaitKept(1)
 		b.handBack(1)
 		a.expect("full", "1", "2", "3", "lost")
+	})
+}
+
+// The restarted store has the message "2" for two queues, and the standby has it for one.
+func TestQoS2ThatWaitsForMoreQueuesIsNotKept(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declareNarrow("full", "quorum")
+		a.declareNarrow("drained", "quorum")
+		a.sendExactlyOnce("1", "2")
+		older := a.snapshot(a.Nodes[0])
+		a.expect("drained", "1", "2")
+		a.publishMQTT("r/lost", "lost", true)
+		b.awaitCopy()
+		b.awaitCopy() // removals follow their round
+		a.startFrom(a.Nodes[0], older)
+		b.awaitKept(1)
+		b.handBack(1)
+		a.expect("full", "1", "2")
+		a.expect("drained", "1", "2")
+		a.awaitRelays()
+		a.expect("full")
 	})
 }
 
