@@ -17,10 +17,10 @@ import (
 
 // The reasons for intended omissions. The manual quotes them.
 const (
-	askedTransient fate = "The client has asked for something that ends with its node."
-	ofConnection   fate = "It ends with its connection."
+	askedTransient fate = "The client has made them transient, so they end when their node stops."
+	ofConnection   fate = "An exclusive queue ends with the connection that has declared it."
 	undeclarable   fate = "Nobody may declare a name that begins with `amq.`."
-	ofOneCluster   fate = "It belongs to the cluster that has made it."
+	ofOneCluster   fate = "They are one cluster's own history and work, and stay in that cluster."
 	onlyMessages   fate = "A rescue hands over messages, with the queues that they need. In all else the new primary has the later state."
 	onlyMissing    fate = "A hand-back adds what the primary lacks, and changes nothing that it has."
 	majorityRules  fate = "The cluster's own users, rules and settings stay in force. `rejoin` saves the node's definitions in a file."
@@ -32,6 +32,7 @@ const (
 	secondTry      fate = "Undo restores a message as it has entered the queue, for a new start."
 	mayBeSeen      fate = "A consumer may have seen the message, so it is marked as redelivered."
 	publishOrder   fate = "Messages are appended in the order of their publication."
+	notInQueue     fate = "They are not in their queue yet. A backup and `rejoin` warn of them."
 	notForClassic  fate = "A classic queue has no such state."
 )
 
@@ -243,6 +244,12 @@ var lastingObjects = []specimen{
 			s.device(name, func(c *testmqtt.Client) { has = len(s.received(c)) == 1 })
 			return has
 		}},
+	{title: "MQTT messages with QoS 2 that wait for a full queue", fates: lastsAlways.but(notInQueue, "backup", "rejoin", "undo"),
+		set: func(s *site, name, kind string) {
+			s.declareNarrow(name, kind)
+			s.sendExactlyOnce("fills", "waits")
+		},
+		now: func(s *site, name string) bool { return slices.Equal(s.take(name, 2, ""), []string{"fills", "waits"}) }},
 	{title: "retained messages", fates: lastsAlways,
 		set:  func(s *site, name, _ string) { s.publishMQTT(name, "m", true) },
 		find: func(m *meta.State, _ string) meta.Entity { return m.AnyQueue("/", meta.MQTTStore) },
@@ -282,7 +289,9 @@ var lastingObjects = []specimen{
 			return strings.Contains(r.String(), name+"-left")
 		}},
 	proposed("the hold of an upgrade", likeLocal, meta.Hold(true), func(m *meta.State) meta.Entity { return m.Parameter("", "upgrade", "hold") }),
-	proposed("a migration from RabbitMQ", likeLocal, meta.UpdateMigration{Spec: []byte("{}"), Seen: []byte("{}"), Progress: []byte("{}")},
+	// A trial has its record in the same entity as a migration.
+	proposed("a migration from RabbitMQ, and the record of `migrate trial`", likeLocal,
+		meta.UpdateMigration{Spec: []byte("{}"), Seen: []byte("{}"), Progress: []byte("{}")},
 		func(m *meta.State) meta.Entity {
 			if m.Migration().Revision == 0 {
 				return (*meta.Migration)(nil)

@@ -95,13 +95,32 @@ func certify(sites ...*site) []byte {
 	return ca
 }
 
+func startPairWithTLS(t *testing.T) (a, b *site) {
+	a, b = startSource(t, 1), startSite(t, 1)
+	url := strings.Replace(a.url(), "grpc:", "grpcs:", 1)
+	b.ok(b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{Url: url, Ca: certify(a, b), OwnAddresses: b.addresses()}))
+	b.awaitCopy()
+	return a, b
+}
+
+func TestChangedAuthorityFailsUntilFollow(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startPairWithTLS(t)
+		ca := certify(a, b)
+		awaitRefusal(true, a, b)
+		b.ok(b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{Password: password, Ca: ca}))
+		b.awaitCopy()
+		awaitRefusal(false, a, b)
+		b.takeOver(a)
+		a.awaitCopy() // the former primary has got the authority too
+	})
+}
+
 func TestFenceOutlastsTheAuthority(t *testing.T) {
 	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
-		a, b := startSource(t, 1), startSite(t, 1)
-		url := strings.Replace(a.url(), "grpc:", "grpcs:", 1)
-		b.ok(b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{Url: url, Ca: certify(a, b), OwnAddresses: b.addresses()}))
-		b.awaitCopy()
+		a, b := startPairWithTLS(t)
 		certify(a, b)
 		b.promote()
 		a.awaitRole(superseded)
