@@ -3,8 +3,10 @@ package simulation
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,13 +62,25 @@ func (p *pair) checkHalts() {
 // out the streams that have one.
 func (p *pair) holdings(s *site) (map[string]uint64, error) {
 	r, err := p.nodesOf(s)[0].Admin().ListQueues(p.call(), &adminv1.ListQueuesRequest{})
-	sum := map[string]uint64{}
-	for _, q := range r.GetQueues() {
-		if q.GetDurable() && !q.GetExclusive() && !p.Lanes[q.GetVhost()].has(retention) {
-			sum[q.GetVhost()+"/"+q.GetName()] = q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
-		}
+	if err != nil {
+		return nil, err
 	}
-	return sum, err
+	return countMessages(slices.DeleteFunc(r.GetQueues(), func(q *adminv1.Queue) bool {
+		return !q.GetDurable() || q.GetExclusive() || p.Lanes[q.GetVhost()].has(retention)
+	}))
+}
+
+// countMessages fails if a queue is down, as during a change of its leader, because it then has no counts.
+func countMessages(list []*adminv1.Queue) (map[string]uint64, error) {
+	sum := map[string]uint64{}
+	for _, q := range list {
+		name := q.GetVhost() + "/" + q.GetName()
+		if q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN {
+			return nil, fmt.Errorf("the queue %s is down", name)
+		}
+		sum[name] = q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
+	}
+	return sum, nil
 }
 
 // awaitMirror waits until the standby has what the primary has, and returns that.
@@ -99,7 +113,11 @@ func (p *pair) leaveKeepsake() (check func()) {
 	before := p.awaitMirror()
 	return func() {
 		_, other := p.sites()
-		after, err := p.holdings(other)
+		var after map[string]uint64
+		err := eventually(func() (err error) {
+			after, err = p.holdings(other)
+			return err
+		})
 		p.Judge("still", maps.Equal(before, after), false, "the standby had %v, and has %v: %v", before, after, err)
 	}
 }
