@@ -17,6 +17,7 @@ type consumer struct {
 	into         *[]*contract.Delivery
 	next         int64 // the offset at which it resumes in a stream
 	failedOver   bool  // it has connected to a site that was promoted by force
+	prompt       bool  // see promptReader
 
 	// The state of an MQTT session.
 	subscribed atomic.Bool
@@ -151,7 +152,7 @@ func (s *subscription) decide(id string) (wait time.Duration, _ contract.Outcome
 	if s.faulty.Err() != nil && s.into == &s.lane.Deliveries && s.lane.failsAfterFaults(id) {
 		return 0, contract.Requeued
 	}
-	if s.into != &s.watched.Deliveries || s.faulty.Err() != nil || s.kind == mqttClean {
+	if s.into != &s.watched.Deliveries || s.faulty.Err() != nil || s.kind == mqttClean || s.prompt {
 		return 0, contract.Acked
 	}
 	if wait = upTo(s.rng, 100*time.Millisecond); s.rng.IntN(25) == 0 {

@@ -17,8 +17,12 @@ func (l *lane) clients(kinds parts) parts {
 	return kinds[:1]
 }
 
+// promptReader is the role of a consumer that keeps up with a stream. Without it, retention would remove
+// most of a backlog unread, and no rule could tell that from a loss in a switchover.
+const promptReader = "prompt-reader"
+
 func (w *world) consume(l *lane, kind part, role, vhost, queue string, into *[]*contract.Delivery) *consumer {
-	c := &consumer{client: w.newClient(l, kind, role), vhost: vhost, queue: queue, into: into}
+	c := &consumer{client: w.newClient(l, kind, role), vhost: vhost, queue: queue, into: into, prompt: role == promptReader}
 	if queue == secondQueue {
 		c.watched = l.second
 	}
@@ -41,6 +45,9 @@ func (w *world) startLanes() {
 		}
 		for _, kind := range l.clients(consumers) {
 			w.consume(l, kind, string(kind), l.vhost, mainQueue, &l.Deliveries)
+		}
+		if l.has(retention) && w.plans(standby) {
+			w.consume(l, consume091, promptReader, l.vhost, mainQueue, &l.Deliveries)
 		}
 	}
 	if len(w.Hidden) == 0 {
