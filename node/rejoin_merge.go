@@ -141,7 +141,7 @@ func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *back
 	}
 	if role := n.broker.State().Pairing().Role; role == meta.Standby || role == meta.Promoting {
 		tell("The cluster is a standby, and copies the messages from its primary again.")
-		return nil
+		return n.standby.GiveUpCopies(ctx)
 	}
 	f := newFork(was, n.broker.State(), func(h meta.StateHash) (never bool) {
 		if err == nil {

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -48,4 +49,21 @@ func (p *progress) reportIn(s *meta.State) report {
 		r.Until = time.Time{}
 	}
 	return r
+}
+
+// GiveUpCopies withdraws the instant of a standby if this node, which rejoins without its messages, had
+// the only copy of a queue. The next complete round states another.
+func (s *Service) GiveUpCopies(ctx context.Context) error {
+	p, state := s.pair(), s.broker.State()
+	if p.Role != meta.Standby && p.Role != meta.Promoting { // a repeated rejoin restores the messages
+		return errChanged
+	}
+	onlyHere := func(q *meta.Queue) bool { return q.Lasts(meta.ThroughStandby) && state.OnlyOn(q, s.broker.NodeID()) }
+	if !slices.ContainsFunc(slices.Collect(state.AllQueues()), onlyHere) {
+		return nil
+	}
+	return s.edit(ctx, p, func(p *pair) meta.PairRole {
+		p.forgetInstant()
+		return p.Role
+	})
 }

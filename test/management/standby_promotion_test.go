@@ -249,6 +249,23 @@ func TestPromotionAfterRemovedNodeNamesNoInstant(t *testing.T) {
 	})
 }
 
+func TestPromotionAfterRejoinNamesNoInstant(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1), startSite(t, 3)
+		for _, queue := range []string{"p", "q", "r"} { // one for each node
+			withOne(nil)(a, queue, "classic")
+		}
+		b.follow(a)
+		time.Sleep(5 * time.Second) // all become voters
+		a.Nodes[0].Kill()
+		b.rejoinAll()
+		b.equal("the status has an instant", b.status().GetCompleteUntil() != nil, false)
+		b.promote()
+		b.equal("the promotion has an instant", b.status().GetMissingSince() != nil, false)
+	})
+}
+
 func TestBackupOfStaleStandbyHasItsAge(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
