@@ -26,7 +26,14 @@ func RestoreCC(r *block.Record) {
 		return
 	}
 	p.Headers = p.Headers.Set(headerCC, wire.RawValue{Kind: wire.KindArray, Data: keys}.Value())
-	r.Properties = p.Append(nil)
+	replaceIfFitting(r, p.Append(nil))
+}
+
+// replaceIfFitting leaves r as it is if the properties would exceed a frame.
+func replaceIfFitting(r *block.Record, properties []byte) {
+	if len(properties) <= MaxHeadersLen {
+		r.Properties = properties
+	}
 }
 
 // ReplyFieldsOfStream moves the response topic and the correlation data of MQTT to where a reader of
@@ -60,9 +67,7 @@ func ReplyFieldsOfStream(r *block.Record) {
 		p.ReplyTo = string(address)
 		p.Headers = slices.DeleteFunc(p.Headers, func(f wire.Field) bool { return f.Name == headerReplyTopic })
 	}
-	if b := p.Append(nil); len(b) <= MaxHeadersLen {
-		r.Properties = b
-	}
+	replaceIfFitting(r, p.Append(nil))
 }
 
 // MarkTransient adds the delivery mode 1 to well-formed properties without one, as RabbitMQ's

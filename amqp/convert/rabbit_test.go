@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -51,5 +52,21 @@ func TestReplyFieldsOfStream(t *testing.T) {
 		p, err := wire.ParseProperties(r.Properties)
 		testmust.Succeed(t, err)
 		equal(t, "fields", []any{p.ReplyTo, p.CorrelationID, p.Headers}, []any{c.replyTo, c.id, wire.Table{c.header}})
+	}
+}
+
+// The restored header repeats the keys of x-death, and all headers share one frame.
+func TestRestoredCCFitsFrame(t *testing.T) {
+	for count, want := range map[int]bool{3: true, 300: false} {
+		keys := slices.Repeat([]wire.Value{wire.String(strings.Repeat("k", 250))}, count)
+		death := wire.Table{{Name: "count", Value: wire.Int64(1)}, {Name: "reason", Value: wire.String("rejected")},
+			{Name: "queue", Value: wire.String("q")}, {Name: "routing-keys", Value: wire.ArrayValue(keys...)}}
+		r := withHeader("x-death", wire.ArrayValue(wire.TableValue(death)))
+		r.Flags = r.Flags.Died()
+		RestoreCC(r)
+		p, err := wire.ParseProperties(r.Properties)
+		testmust.Succeed(t, err)
+		_, restored := p.Headers.Get(headerCC)
+		equal(t, "restored", restored, want)
 	}
 }
