@@ -92,6 +92,9 @@ func (ad *Admin) tolerate(ctx context.Context, user string, s Secret) Secret {
 	if why != nil {
 		ad.broker.log.Warn("the user cannot log in with a password", "user", user, "error", why)
 	}
+	if why != nil && !upgrade.RabbitTools.In(ad.broker.State()) { // the previous release could not restore it
+		return Secret{Algorithm: meta.AlgorithmOf(nil)}
+	}
 	return s
 }
 

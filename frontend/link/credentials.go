@@ -31,7 +31,8 @@ func (d *Dialer) Check(uris []URI, o DialOptions) error {
 		if err := d.checkFiles(u, o); err != nil {
 			return err
 		}
-		if len(u.unknown()) > 0 || u.query.Has("password") {
+		loneKey := u.query.Has("keyfile") && !u.query.Has("certfile")
+		if len(u.unknown()) > 0 || u.query.Has("password") || loneKey {
 			if err := d.Broker.State().RequireNodes(meta.FeatureLinkQueries); err != nil {
 				return fmt.Errorf("it has a parameter that is not available yet: %w", err)
 			}
