@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
@@ -76,9 +77,11 @@ func (rs *Records) auditProposal(ctx context.Context, user string, before *meta.
 	}
 	rs.auditChange(by, e)
 	if v, ok := c.(meta.DeleteVHost); ok && !uncertain {
+		var last records.Written
 		for _, e := range audit.QueuesOf(before, v.Name, held) {
-			rs.audit.Add(by.Sign(e))
+			last = cmp.Or(rs.audit.AddWithoutWait(by.Sign(e)), last)
 		}
+		last.Wait()
 	}
 }
 

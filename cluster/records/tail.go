@@ -11,7 +11,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// tailWait is how long AddLasting waits for a sick disk.
+// tailWait is how long Written.Wait waits for a sick disk.
 const tailWait = 250 * time.Millisecond
 
 // tail is the file that carries entries over a crash of the process. It is not synced: the streams are
@@ -29,10 +29,19 @@ type tail struct {
 
 func (w *Writer) tailFile() string { return filepath.Join(w.store.opts.Dir, w.opts.Name+".tail") }
 
-// AddLasting is Add for a patient Writer. It returns when the entry would survive a crash of the
-// process, unless the disk is sick or the buffer is full.
-func (w *Writer) AddLasting(tenant string, now time.Time, entry []byte) {
-	var written <-chan struct{}
+// Written is closed when an entry would survive a crash of the process. It is nil if there is nothing
+// to wait for, because the disk is sick or the buffer is full.
+type Written <-chan struct{}
+
+// Wait waits briefly for c.
+func (c Written) Wait() {
+	if c != nil {
+		tasks.SleepUnless(c, tailWait)
+	}
+}
+
+// AddLasting is Add for a patient Writer, which also writes the entry to its tail.
+func (w *Writer) AddLasting(tenant string, now time.Time, entry []byte) (written Written) {
 	w.Add(tenant, now, func(b *Batch) {
 		b.Entries = append(b.Entries, entry...)
 		if w.tail.size > 4*w.opts.Buffer {
@@ -43,9 +52,7 @@ func (w *Writer) AddLasting(tenant string, now time.Time, entry []byte) {
 			written = w.tail.written
 		}
 	})
-	if written != nil {
-		tasks.SleepUnless(written, tailWait)
-	}
+	return written
 }
 
 // extendTail adds a line for entries of b. mu is held.

@@ -23,7 +23,7 @@ func TestLastingEntriesAreReadOnceAfterACrash(t *testing.T) {
 			w.waiting.streamOf = func(string) string { return "trail" }
 			return w
 		}
-		add := func(w *Writer, entry string) { w.AddLasting("", time.Now(), []byte(entry)) }
+		add := func(w *Writer, entry string) { w.AddLasting("", time.Now(), []byte(entry)).Wait() }
 		expect := func(want string, stored ...*record) {
 			t.Helper()
 			var got []string

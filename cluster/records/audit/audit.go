@@ -103,9 +103,12 @@ func New(s *records.Store, maxAge time.Duration, maxBytes int64) *Trail {
 const maxText = 1024
 
 // Add records an action that has just ended. t may be nil.
-func (t *Trail) Add(e Entry) {
+func (t *Trail) Add(e Entry) { t.AddWithoutWait(e).Wait() }
+
+// AddWithoutWait is Add for the many parts of one action, which must not each wait for the disk.
+func (t *Trail) AddWithoutWait(e Entry) records.Written {
 	if t == nil || t.Writers == nil {
-		return
+		return nil
 	}
 	e.Error = redact.Passwords(e.Error)
 	for _, s := range []*string{&e.VHost, &e.Object, &e.Source, &e.User, &e.Detail, &e.Error} {
@@ -119,10 +122,10 @@ func (t *Trail) Add(e Entry) {
 		w.Insist() // it should outlive this node's disk
 	}
 	if !e.Idle && (e.weighty() || e.destructive()) {
-		w.AddLasting(e.tenant(), e.Time, line)
-		return
+		return w.AddLasting(e.tenant(), e.Time, line)
 	}
 	w.Add(e.tenant(), e.Time, func(b *records.Batch) { b.Entries = append(b.Entries, line...) })
+	return nil
 }
 
 // Refused records a refused login. t may be nil.
