@@ -81,7 +81,7 @@ func (q *Queue) correction(how Outcome, metered bool) int32 {
 		}
 	case counted && how == Release:
 		return -1
-	case !counted && how != Release && how.byClient() && !likeRabbitMQ:
+	case !counted && how != Release && how.byClient(): // unlike RabbitMQ, or a consumer that stops by the count would loop
 		return 1
 	}
 	return 0

@@ -143,7 +143,7 @@ type Features struct {
 	// CountsLetters, if set, reports whether dead letters keep their delivery count. It must not block.
 	CountsLetters func() bool
 	// CountsLikeRabbitMQ, if set, reports whether the delivery count of AMQP 1.0 leaves out the requeues
-	// that clients of other protocols ask for, and stays 0 in a plain classic queue. It must not block.
+	// that clients of other protocols ask for. It must not block.
 	CountsLikeRabbitMQ func() bool
 	// Lingers reports whether writes that no client awaits may wait. Nil means no. It must not block.
 	Lingers func() bool

@@ -689,9 +689,10 @@
         - '^amqp10 outcome\S*: 0x25, error false => 0x25, error true$'
     - subject: annotations and count of `modified`
       rabbitmq: quorum queues only
-      brokerd: classic queues too; in RabbitMQ mode, they count only with a delivery limit or a delayed retry
+      brokerd: classic queues too
       matches:
         - '^\w+ classic from \S*x-opt-note: - =>'
+        - '^amqp10 classic from \S*\]\.delivery-count: (-|uint\(\d+\)) => its failures$'
     - subject: '`x-opt-deaths`'
       rabbitmq: first and last time
       brokerd: both are the first time, in whole seconds. In RabbitMQ mode, the newest entry has the last time, in milliseconds

@@ -48,17 +48,18 @@ func (p *program) await(text string, run func(*side)) {
 // side is the state of one program on one broker.
 type side struct {
 	*broker
-	link                           // to that node
-	parked        map[*broker]link // to the other nodes
-	vhost         string
-	facts         facts          // of the current step
-	model         bool           // it is the first of the pair
-	extraFailures map[string]int // by queue and label; see discount
-	rivals        *rivals
-	sessions      map[string]*testmqtt.Client
-	events        <-chan amqp.Delivery
-	counters      map[string]float64
-	cleanups      []func(*side)
+	link                             // to that node
+	parked          map[*broker]link // to the other nodes
+	vhost           string
+	facts           facts          // of the current step
+	model           bool           // it is the first of the pair
+	extraFailures   map[string]int // by queue and label; see discount
+	classicFailures map[string]int // likewise
+	rivals          *rivals
+	sessions        map[string]*testmqtt.Client
+	events          <-chan amqp.Delivery
+	counters        map[string]float64
+	cleanups        []func(*side)
 }
 
 // link is a side's connection of AMQP 0-9-1 to one node.
@@ -186,7 +187,8 @@ type game struct {
 func (p *program) begin(brokers pair) *game {
 	g := &game{program: p}
 	for i, b := range brokers {
-		g.sides[i] = &side{broker: b, vhost: p.vhost, sessions: map[string]*testmqtt.Client{}, model: i == 0, extraFailures: map[string]int{}}
+		g.sides[i] = &side{broker: b, vhost: p.vhost, sessions: map[string]*testmqtt.Client{}, model: i == 0,
+			extraFailures: map[string]int{}, classicFailures: map[string]int{}}
 	}
 	return g
 }

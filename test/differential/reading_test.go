@@ -91,7 +91,8 @@ func (g *generator) take(q queue, r reader, count int, outcomes ...string) {
 }
 
 // discount takes out of brokerd's delivery-count the failures that differences.yaml lists for quorum
-// queues, so that the rest must equal RabbitMQ's. It then records those of this reading.
+// queues, so that the rest must equal RabbitMQ's. The right count of a classic queue gets a name, which
+// that file accepts. It then records the failures of this reading.
 func (s *side) discount(q queue, protocol string, r reading, list []received) {
 	if protocol != "amqp10" {
 		return
@@ -100,7 +101,9 @@ func (s *side) discount(q queue, protocol string, r reading, list []received) {
 		name := label.FindString(m.body)
 		annotations, _ := m.fields["annotations"].(object)
 		died, _ := annotations[":x-last-death-queue"].(string)
-		if extra := s.extraFailures[q.name+name] + s.extraFailures[died+name]; extra > 0 {
+		if own := s.classicFailures[q.name+name]; own > 0 && m.fields["delivery-count"] == verbatim(fmt.Sprintf("uint(%d)", own)) {
+			m.fields["delivery-count"] = verbatim("its failures")
+		} else if extra := s.extraFailures[q.name+name] + s.extraFailures[died+name]; extra > 0 {
 			var n int
 			must(fmt.Sscanf(fmt.Sprint(m.fields["delivery-count"]), "uint(%d)", &n))
 			m.fields["delivery-count"] = verbatim(fmt.Sprintf("uint(%d)", n-extra))
@@ -110,6 +113,8 @@ func (s *side) discount(q queue, protocol string, r reading, list []received) {
 		}
 		if outcome := r.outcome(i); q.kind == "quorum" && (outcome == "give up" || outcome == "abandon") {
 			s.extraFailures[q.name+name]++
+		} else if q.kind == "classic" && (outcome == "fail" || outcome == "abandon") {
+			s.classicFailures[q.name+name]++
 		}
 	}
 }

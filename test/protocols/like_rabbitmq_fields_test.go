@@ -63,7 +63,7 @@ func TestDeadLetterShowsCCWithoutRoutingByIt(t *testing.T) {
 func TestDeliveryCountLikeRabbitMQ(t *testing.T) {
 	aroundFinish(t, func(s upgradedSite) {
 		failed := wire10.State{Code: wire10.CodeModified, Failed: true}
-		for kind, want := range map[string][2]int{"classic": {1, 0}, "quorum": {3, 1}} {
+		for kind, want := range map[string][2]int{"classic": {1, 1}, "quorum": {3, 1}} {
 			address := s.declare(kind, kind)
 			s.publish(address, data("m"))
 			s.ok(s.take091(kind, nil).Nack(false, true))
