@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -97,7 +98,11 @@ func (svc *messageService) ExplainRoute(ctx context.Context, r *adminv1.ExplainR
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	stops, queues, err := access.ExplainRoute(r.GetExchange(), r.GetRoutingKey(), headers)
+	exchange := r.GetExchange()
+	if exchange == losses.DefaultExchange {
+		exchange = ""
+	}
+	stops, queues, err := access.ExplainRoute(exchange, r.GetRoutingKey(), headers)
 	if err != nil {
 		return nil, toStatus(err)
 	}

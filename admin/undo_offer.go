@@ -107,6 +107,8 @@ func (svc *undoService) ruledOut(ctx context.Context, e *losses.Entry) string {
 		return "undo keeps nothing of MQTT sessions and shared subscriptions"
 	case e.Name == losses.Others:
 		return "they are of many queues: see brokerctl undo list --all-vhosts"
+	case e.Lifetime != "":
+		return "undo keeps nothing of " + e.Lifetime + " queues"
 	case e.Kind == losses.Exchange && e.Reason != undo.Deleted:
 		return "undo keeps delayed messages only when their exchange is deleted"
 	case !svc.mayRead(ctx, e.VHost.Name, e.Kind, e.Name):
@@ -192,10 +194,7 @@ func (svc *undoService) whyNotKept(e *losses.Entry, pending backlogOfBins) strin
 	}
 	q := s.Queue(e.VHost.Name, n.Queue)
 	if q == nil || q.IsStream() {
-		if e.Status == losses.Routine {
-			return "the queue was exclusive or auto-delete, or it had x-expires and undo has nothing of it"
-		}
-		return "undo was off at that time, or they were erased by --forever, by undo erase or for their age"
+		return "undo was off or did not apply at that time, or they were erased by --forever, by undo erase or for their age"
 	}
 	switch age := cluster.UndoAge(svc.broker.SettingsOf(q)); {
 	case !cluster.MayKeep(q):

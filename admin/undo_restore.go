@@ -64,8 +64,20 @@ func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.Serv
 	} else if errors.Is(err, undo.ErrOvertaken) || errors.Is(err, undo.ErrWouldDisplace) {
 		err = status.Error(codes.FailedPrecondition, err.Error())
 	}
+	if err == nil && u.totals.Restored == 0 && !u.totals.Declared && u.namesLiveStream() {
+		u.warn(onlyDeletedStreams, u.name.Object())
+	}
 	audit.ActorOf(out.Context()).Removed.Add(&audit.Count{Messages: u.totals.Restored})
 	return recordsStatus(cmp.Or(err, u.tell(0))) // tells the counts after a failure too
+}
+
+const onlyDeletedStreams = "undo keeps a stream only when it is deleted, and nothing that retention or a trim has removed from '%s': " +
+	"brokerctl streams status shows its limits and its first offset"
+
+// namesLiveStream reports whether the caller asks for the messages of a stream that exists.
+func (u *undoing) namesLiveStream() bool {
+	q := u.access.State().Queue(u.name.VHost.Name, u.name.Object())
+	return q != nil && q.IsStream() && u.name.Kind() != undo.KindExchange
 }
 
 func selectionOf(r *adminv1.RestoreKeptRequest) (undo.Selection, error) {
@@ -149,7 +161,7 @@ func (u *undoing) fill(ctx context.Context, q *meta.Queue) error {
 	case u.toExchange():
 		err = u.fillExchange(ctx, q)
 	default:
-		err = u.deliver(ctx, func(list []block.Record) ([]bool, error) { return u.putBack(ctx, q, list) })
+		err = u.deliver(ctx, func(reason string, list []block.Record) ([]bool, error) { return u.putBack(ctx, q, reason, list) })
 	}
 	return cmp.Or(err, incomplete)
 }
@@ -160,11 +172,11 @@ func (u *undoing) deliver(ctx context.Context, put undo.Deliver) error {
 	if u.dryRun {
 		restore = u.broker.Undo().Bins().Preview
 	}
-	return restore(ctx, u.name, u.Selection, func(list []block.Record) ([]bool, error) {
+	return restore(ctx, u.name, u.Selection, func(reason string, list []block.Record) ([]bool, error) {
 		if err := u.check(); err != nil {
 			return nil, err
 		}
-		confirmed, err := put(list)
+		confirmed, err := put(reason, list)
 		for _, ok := range confirmed {
 			if ok {
 				u.totals.Restored++
@@ -179,7 +191,7 @@ func (u *undoing) toExchange() bool { return u.name.Kind() == undo.KindExchange 
 // fillExchange gives delayed messages back to the store of their exchange.
 func (u *undoing) fillExchange(ctx context.Context, store *meta.Queue) error {
 	unroutable := 0
-	err := u.deliver(ctx, func(list []block.Record) ([]bool, error) {
+	err := u.deliver(ctx, func(_ string, list []block.Record) ([]bool, error) {
 		if u.dryRun {
 			u.warn("a dry run cannot tell whether a binding will match each message; any other would stay kept")
 			u.totals.Restored += uint64(len(list))
@@ -225,10 +237,10 @@ func hasConditions(f *adminv1.MessageFilter) bool {
 
 // putBack is the undo.Deliver of the call. The bins forget what it confirms, so no timer of q may
 // destroy that.
-func (u *undoing) putBack(ctx context.Context, q *meta.Queue, list []block.Record) (confirmed []bool, err error) {
-	var expire bool
+func (u *undoing) putBack(ctx context.Context, q *meta.Queue, reason string, list []block.Record) (confirmed []bool, err error) {
+	var least time.Duration
 	if q != nil && len(list) > 0 {
-		if expire, err = u.disarm(ctx, q, list); err != nil {
+		if least, err = u.disarm(ctx, q, reason, list); err != nil {
 			return nil, err
 		}
 	}
@@ -236,22 +248,31 @@ func (u *undoing) putBack(ctx context.Context, q *meta.Queue, list []block.Recor
 		u.totals.Restored += uint64(len(list))
 		return nil, nil
 	}
-	return u.access.PutBack(q, list, expire)
+	return u.access.PutBack(q, list, least)
 }
 
-// soon is the longest expiration of which a restore warns, if the message is then kept again.
-const soon = time.Hour
+const (
+	// soon is the least expiration that leaves consumers enough time for a restored message.
+	soon = time.Hour
+	// never is above all expirations.
+	never time.Duration = math.MaxInt64
+)
 
-// disarm makes sure that list outlives the timers of q. It reports whether the messages may expire by
-// their own property.
-func (u *undoing) disarm(ctx context.Context, q *meta.Queue, list []block.Record) (expire bool, _ error) {
+// disarm makes sure that list outlives the timers of q. It returns the least expiration property that
+// may take effect.
+func (u *undoing) disarm(ctx context.Context, q *meta.Queue, reason string, list []block.Record) (least time.Duration, _ error) {
 	set := u.broker.SettingsOf(q)
 	shortest, timed := shortestExpiration(list)
-	expire = set.Undo || set.DeadLetters // a queue that delays by expiry must pass them on
+	brief := shortest < soon.Milliseconds()
+	expire := set.Undo || set.DeadLetters // a queue that delays by expiry must pass them on
 	switch {
 	case timed && !expire:
+		least = never
 		u.warn("some messages have an expiration, which does not apply this time: queue '%s' has no undo, and would destroy them", u.to)
-	case timed && shortest <= soon.Milliseconds():
+	case brief && reason == undo.Expired && !set.DeadLetters:
+		least = soon
+		u.warn("some messages have an expiration of less than an hour, which does not apply this time, because they have expired before")
+	case brief:
 		u.warn("some messages expire again within an hour, by their own expiration")
 	}
 	// A dead-letter exchange is no protection, because it may lead nowhere.
@@ -259,18 +280,18 @@ func (u *undoing) disarm(ctx context.Context, q *meta.Queue, list []block.Record
 	guarded := u.access.State().UndoGuard(q) != nil // its undo may be about to end
 	switch {
 	case !timers || u.protected || (set.Undo && !guarded):
-		return expire, nil
+		return least, nil
 	case !cluster.MayKeep(q) || (!set.Undo && set.UndoAge != ""):
-		return false, status.Errorf(codes.FailedPrecondition,
+		return 0, status.Errorf(codes.FailedPrecondition,
 			"they could expire in queue '%s', or with it, and undo is off for that queue: restore to another one", text(u.to))
 	}
 	age := u.name.Age(u.access.State())
 	u.warn("queue '%s' has undo for the next %v, so that they are kept again if they expire", u.to, age)
 	u.protected = true
 	if u.dryRun {
-		return expire, nil
+		return least, nil
 	}
-	return expire, u.broker.Undo().Guards().Protect(ctx, q, age)
+	return least, u.broker.Undo().Guards().Protect(ctx, q, age)
 }
 
 // shortestExpiration returns the least expiration property in list, in milliseconds, if there is one.
@@ -339,6 +360,8 @@ func (u *undoing) target() (*meta.Queue, error) {
 		return nil, status.Errorf(codes.FailedPrecondition, "'%s' is no stream: declare a stream with another name, and restore to that", text(u.to))
 	case u.name.Kind() == undo.KindStream:
 		return q, nil
+	case q.IsStream() && u.namesLiveStream() && !u.name.Known(u.access.State()):
+		return nil, status.Errorf(codes.FailedPrecondition, onlyDeletedStreams, text(u.name.Object()))
 	case q.Exclusive || q.IsStream():
 		return nil, status.Errorf(codes.FailedPrecondition, "'%s' is exclusive or a stream: restore to another queue", text(u.to))
 	}

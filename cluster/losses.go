@@ -76,6 +76,9 @@ type lossSource struct {
 // explainLoss names the settings by which q loses messages, and judges whether that needs attention.
 func explainLoss(s *meta.State, q *meta.Queue, set *policy.Settings, how queue.Exit) losses.Source {
 	from := losses.Source{Place: losses.PlaceOf(s, q), Reason: how.String()}
+	if widerUndo(s) { // no node of an earlier release reads the entry
+		from.Lifetime = losses.LifetimeOf(q)
+	}
 	var causes []string
 	cause := func(key string, value any) {
 		origin := set.Origins[key]
@@ -125,6 +128,8 @@ func explainLoss(s *meta.State, q *meta.Queue, set *policy.Settings, how queue.E
 			from.Cause = fmt.Sprintf("the MQTT session of '%s' was discarded, for example by a clean start", q.SessionOf())
 		case how == queue.ExitDeleted && q.Role() == meta.RoleShared:
 			from.Cause = "the shared MQTT subscription has ended"
+		case how == queue.ExitDeleted && from.Lifetime != "":
+			from.Cause = "the queue was " + from.Lifetime
 		}
 	case queue.ExitQueueExpired:
 		cause("expires", set.Expires)

@@ -67,7 +67,7 @@ func (a *Access) Rebind(was *meta.Shelved) (bound uint32, failed []string) {
 	return bound, failed
 }
 
-// PutBackDelayed is an undo.Deliver for the store of a delaying exchange. The messages fall due at
+// PutBackDelayed serves an undo.Deliver for the store of a delaying exchange. The messages fall due at
 // their former times. It leaves out those for which the exchange has no route, and counts them.
 func (a *Access) PutBackDelayed(store *meta.Queue, list []block.Record) (confirmed []bool, unroutable int, _ error) {
 	name, _ := store.StoreOf()
@@ -114,13 +114,13 @@ func (a *Access) StreamTarget(q *meta.Queue) undo.StreamTarget {
 // because the messages would then be restored twice.
 const putBackTime = time.Minute
 
-// PutBack is an undo.Deliver for q. The messages are unchanged, but marked as redelivered, and their
-// TTLs start anew. Unless expire is set, their own expiration has no effect in q. Deduplication lets
+// PutBack serves an undo.Deliver for q. The messages are unchanged, but marked as redelivered, and their
+// TTLs start anew. An expiration of their own that is below least has no effect in q. Deduplication lets
 // them pass, and a full queue refuses them.
-func (a *Access) PutBack(q *meta.Queue, list []block.Record, expire bool) (confirmed []bool, err error) {
+func (a *Access) PutBack(q *meta.Queue, list []block.Record, least time.Duration) (confirmed []bool, err error) {
 	return a.putBack(q, list, func(r *block.Record, now int64) error {
 		err := republish.Renew(r, now)
-		if !expire {
+		if r.Deadline-now < least.Milliseconds() {
 			r.Deadline = 0
 		}
 		r.Flags |= block.Resent | block.Redelivered

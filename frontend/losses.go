@@ -48,7 +48,7 @@ func (p *Publisher) reportStrays() {
 	case s.returned:
 		from.Status = losses.Routine
 	case strings.HasPrefix(p.c.names.Label, "mqtt"):
-		from.Status, from.Cause = losses.Routine, "MQTT topics without a subscriber"
+		from.Status, from.Cause = losses.Routine, losses.NoSubscriber
 	}
 	if s.returned {
 		from.Reason = losses.Returned

@@ -162,7 +162,7 @@ func TestHealthyApplicationsGiveNoWarningOfLosses(t *testing.T) {
 			ch.send("", name, nil, "late")
 		}
 		ch.send("", "amq.rabbitmq.reply-to.gone", nil, "late")
-		c.settlesAt(c.lossesAt(c.Nodes[0].Admin()), "(temporary) deleted 1 routine", "replies deleted 1 routine",
+		c.settlesAt(c.lossesAt(c.Nodes[0].Admin()), "(temporary) deleted 1 routine", "replies deleted 1 routine the queue was exclusive",
 			"amq.default unroutable 3 routine replies whose requester has left guest")
 		c.settlesAt(c.lossWarnings)
 		c.node(0).Broker().Records().Losses().StoreAll()

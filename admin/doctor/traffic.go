@@ -16,7 +16,7 @@ const namedExchanges = 5 // in one finding
 
 // unroutable finds vhosts in which clients of this node have lately published messages to no queue.
 func (d *diagnosis) unroutable() {
-	strays, causes := d.latestStrays(), d.strayCauses()
+	strays, causes, lost := d.latestStrays(), d.strayCauses(), d.Losses(true)
 	for vhost, t := range d.Traffic() {
 		then := countsAt(d.Meter.VHostHistory(vhost), time.Now().Add(-LossWindow))
 		dropped := t.Counts[msgstat.Dropped] - min(t.Counts[msgstat.Dropped], then.GetDropped())
@@ -28,7 +28,7 @@ func (d *diagnosis) unroutable() {
 		if l := strays[vhost]; l != nil {
 			severity, latest = warning, fmt.Sprintf("; the latest in '%s'%s", l.GetName(), lossDetails(l))
 		}
-		remedy := "correct the routing key or the bindings (brokerctl route explain), or give the exchange an alternate exchange"
+		remedy := strayRemedy(lost, vhost)
 		if dropped > 0 {
 			remedy += "; undo cannot restore dropped messages, so publish them again"
 		}
@@ -38,6 +38,30 @@ func (d *diagnosis) unroutable() {
 				dropped, returned, LossWindow.Minutes(), d.leakingExchanges(vhost)+latest),
 			Remedy: remedy})
 	}
+}
+
+// strayRemedy advises on the unroutable messages of a vhost. The bindings of MQTT come and go with
+// sessions, so an operator has none to correct.
+func strayRemedy(lost []*adminv1.LostMessages, vhost string) string {
+	var mqtt, others bool
+	for _, l := range lost {
+		switch {
+		case l.GetVhost() != vhost:
+		case l.GetCause() == losses.NoSubscriber:
+			mqtt = true
+		case strayed(l) || l.GetReason() == losses.Returned:
+			others = true
+		}
+	}
+	var remedies []string
+	if others || !mqtt {
+		remedies = append(remedies, "correct the routing key or the bindings (brokerctl route explain), or give the exchange an alternate exchange")
+	}
+	if mqtt {
+		remedies = append(remedies, "if an MQTT topic should have a subscriber, check the topic (brokerctl losses) and whether the subscriber's "+
+			"session has ended (brokerctl audit --object CLIENT_ID); if it has expired, raise the client's session expiry or mqtt.max_session_expiry")
+	}
+	return strings.Join(remedies, "; ")
 }
 
 // strayCauses returns, by vhost, the changes for which this node has dropped or returned messages.

@@ -23,7 +23,7 @@ func (w *world) offered(loss *losses.Entry, all ...*losses.Entry) (bodies []stri
 	n := NameOfLoss(loss.Source)
 	w.keep(n, "purged", "afterwards")
 	found.Match = everything.Match
-	testmust.Succeed(w.t, w.Preview(w.t.Context(), n, found.Selection, func(list []block.Record) ([]bool, error) {
+	testmust.Succeed(w.t, w.Preview(w.t.Context(), n, found.Selection, func(_ string, list []block.Record) ([]bool, error) {
 		for _, r := range list {
 			bodies = append(bodies, string(r.Body))
 		}

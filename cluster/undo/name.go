@@ -78,10 +78,10 @@ func (n Name) Place() losses.Place {
 }
 
 // Reasons are the names of the values of queue.KeptReason, in their order.
-var Reasons = []string{"rejected", "expired", "maxlen", "delivery_limit", "purged", Deleted, Acknowledged}
+var Reasons = []string{"rejected", Expired, "maxlen", "delivery_limit", "purged", Deleted, Acknowledged}
 
 // The reasons that get special treatment.
-const Deleted, Acknowledged = "deleted", "acknowledged"
+const Expired, Deleted, Acknowledged = "expired", "deleted", "acknowledged"
 
 // ReasonsFor returns the Reasons that a word of undo, the losses, the books or the history stands
 // for, if any. They must not be written to.

@@ -22,9 +22,9 @@ type Selection struct {
 	Match        func(*block.Record) bool
 }
 
-// Deliver passes a batch to a queue, and may change the records. It returns which of them the queue
-// has confirmed, also with an error. The others stay in their bin.
-type Deliver func([]block.Record) (confirmed []bool, _ error)
+// Deliver passes a batch, which was kept for one of Reasons, to a queue. It may change the records. It
+// returns which of them the queue has confirmed, also with an error. The others stay in their bin.
+type Deliver func(reason string, list []block.Record) (confirmed []bool, _ error)
 
 // A batch ends at about one of these sizes.
 const batchBytes, batchMessages = 4 << 20, 4096
@@ -59,11 +59,11 @@ func (b *Bins) Restore(ctx context.Context, n Name, s Selection, deliver Deliver
 	if err := b.opts.CatchUp(ctx); err != nil { // the last holder may have created the stream of restored offsets
 		return err
 	}
-	return b.merge(ctx, cursors, s, func(list []block.Record) ([]bool, error) {
+	return b.merge(ctx, cursors, s, func(reason string, list []block.Record) ([]bool, error) {
 		if err := claim.renew(ctx); err != nil {
 			return nil, err
 		}
-		return deliver(list)
+		return deliver(reason, list)
 	})
 }
 
@@ -198,7 +198,7 @@ func (b *Bins) restoreBatch(ctx context.Context, c *cursor, until int64, s Selec
 			return err
 		}
 	}
-	confirmed, err := deliver(batch)
+	confirmed, err := deliver(c.kind, batch)
 	var done []queue.Range
 	byTime := map[int64]uint64{}
 	for i, offset := range offsets {

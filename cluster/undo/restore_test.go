@@ -87,7 +87,7 @@ func (w *world) restoreSome(r *rand.Rand, n Name, model []keptMessage) []keptMes
 		return late || m.stored.Before(s.Since) || m.id%every != 0 || !slices.Contains(s.Reasons, m.reason)
 	})
 	var offered []int
-	w.equal("restore", w.Restore(w.t.Context(), n, s, func(list []block.Record) (confirmed []bool, _ error) {
+	w.equal("restore", w.Restore(w.t.Context(), n, s, func(_ string, list []block.Record) (confirmed []bool, _ error) {
 		for i := range list {
 			id, taken := numberOf(&list[i]), !refuses || r.IntN(3) > 0
 			offered, confirmed = append(offered, id), append(confirmed, taken)
@@ -104,7 +104,7 @@ func TestInterruptedRestore(t *testing.T) {
 	inWorld(t, func(w *world) {
 		n, full := w.declare("v", "q"), errors.New("full")
 		w.keep(n, "purged", "a b c")
-		w.equal("restore", w.Restore(w.t.Context(), n, everything, func([]block.Record) ([]bool, error) {
+		w.equal("restore", w.Restore(w.t.Context(), n, everything, func(string, []block.Record) ([]bool, error) {
 			write(w, &w.down, true)
 			time.AfterFunc(stepTime/2, func() { write(w, &w.down, false) })
 			return []bool{true}, full
@@ -130,11 +130,11 @@ func TestOneRestoreAtATime(t *testing.T) {
 		n, ctx := w.declare("v", "q"), w.t.Context()
 		oldest := w.keep(n, "purged", "a")
 		w.keep(n, "expired", "b")
-		w.equal("a restore that loses its claim", w.Restore(ctx, n, everything, func(list []block.Record) ([]bool, error) {
+		w.equal("a restore that loses its claim", w.Restore(ctx, n, everything, func(_ string, list []block.Record) ([]bool, error) {
 			pass(2 * claimTime)
 			w.equal("a second restore", w.Restore(ctx, n, everything, confirmAll), ErrBusy)
 			write(w, &oldest.claim, 7) // by a node that dies at once
-			return confirmAll(list)
+			return confirmAll("", list)
 		}), ErrOvertaken)
 		w.equal("left", w.contents(n), "[b]")
 		for _, wait := range []time.Duration{claimTime, 0} {

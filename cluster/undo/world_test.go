@@ -117,13 +117,13 @@ func (w *world) keep(n Name, reason, words string) *listStream {
 
 var everything = Selection{Reasons: Reasons, Match: func(*block.Record) bool { return true }}
 
-func confirmAll(list []block.Record) ([]bool, error) {
+func confirmAll(_ string, list []block.Record) ([]bool, error) {
 	return slices.Repeat([]bool{true}, len(list)), nil
 }
 
 // contents returns the bodies that a restore would bring back.
 func (w *world) contents(n Name) (bodies []string) {
-	testmust.Succeed(w.t, w.Preview(w.t.Context(), n, everything, func(list []block.Record) ([]bool, error) {
+	testmust.Succeed(w.t, w.Preview(w.t.Context(), n, everything, func(_ string, list []block.Record) ([]bool, error) {
 		for _, r := range list {
 			bodies = append(bodies, string(r.Body))
 		}

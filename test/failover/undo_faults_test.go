@@ -57,7 +57,7 @@ func TestOnlyASilentRestoreIsOvertaken(t *testing.T) {
 		v.soon("4 purged, 2 rejected", v.kept)
 		b, batches := c.Nodes[1].Broker(), 0
 		all := undo.Selection{Reasons: undo.Reasons, Match: func(*block.Record) bool { return true }}
-		err := b.Undo().Bins().Restore(t.Context(), undo.Name{VHost: b.State().VHostIdentity("/"), Queue: v.name}, all, func([]block.Record) ([]bool, error) {
+		err := b.Undo().Bins().Restore(t.Context(), undo.Name{VHost: b.State().VHostIdentity("/"), Queue: v.name}, all, func(string, []block.Record) ([]bool, error) {
 			batches++
 			time.Sleep(15 * time.Second)
 			if _, err := v.restore(&adminv1.RestoreKeptRequest{}); status.Code(err) != codes.Aborted {

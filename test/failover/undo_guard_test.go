@@ -138,7 +138,7 @@ func TestNoTimerDestroysRestoredMessages(t *testing.T) {
 		v.policy(`{"undo": "1D"}`)
 		for i, target := range []struct{ policy, want string }{
 			{`{"max-length": 9}`, "1 ready"},
-			{`{"undo": "1h"}`, "1 expired"},
+			{`{"undo": "1h"}`, "1 ready"},
 			{`{"dead-letter-exchange": "misspelt"}`, "1 expired"},
 			{`{"expires": 2000}`, "1 deleted"},
 			{`{"dead-letter-exchange": "misspelt", "undo": "off"}`, ""},

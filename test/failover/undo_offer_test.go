@@ -244,3 +244,59 @@ func TestADeletionIsKnownAfterAKill(t *testing.T) {
 		v.soon("DeleteQueue 5;", func() string { return v.audited("delete") })
 	})
 }
+
+func TestRestoredMessagesDoNotExpireTwice(t *testing.T) {
+	withUndo(t, 1, func(t *testing.T, c *testcluster.Cluster, _ *victim) {
+		v := newVictim(t, c, c.Nodes[0], "texts", "quorum", 0)
+		must(v.ch.PublishWithDeferredConfirm("", v.name, false, false, amqp.Publishing{Expiration: "20000"})).Wait()
+		v.purge()
+		must(v.restore(v.loss("purged", 1, "").Restore.Request))
+		v.soon("1 expired", v.kept) // after another loss, the expiration still applies
+
+		must(v.restore(v.loss("expired", 1, "").Restore.Request))
+		time.Sleep(30 * time.Second) // of fake time
+		if d, ok, err := v.ch.Get(v.name, true); !ok || d.Expiration != "20000" {
+			t.Errorf("got %+v and %v, want the unchanged message", d, err)
+		}
+	})
+}
+
+func TestLossesRememberThatAQueueWasAutoDelete(t *testing.T) {
+	withUndo(t, 1, func(t *testing.T, _ *testcluster.Cluster, v *victim) {
+		v.name = "brief"
+		must(v.ch.QueueDeclare(v.name, true, true, false, false, nil))
+		testmust.Succeed(t, v.ch.QueueBind(v.name, v.name+".*", "amq.topic", false, nil))
+		v.publish(0, 2)
+		v.settle(1, adminv1.AckMode_ACK_MODE_REJECT)
+		<-must(v.ch.Consume(v.name, "only", false, false, false, false, nil))
+		testmust.Succeed(t, v.ch.Close())
+		if l := v.loss("deleted", 0, "nothing of auto-delete queues"); l.Cause != "the queue was auto-delete" {
+			t.Errorf("the deletion has the cause %q", l.Cause)
+		}
+		v.loss("rejected", 0, "nothing of auto-delete queues")
+	})
+}
+
+func TestTheExchangeOfALossCanBeExplained(t *testing.T) {
+	withUndo(t, 1, func(t *testing.T, _ *testcluster.Cluster, v *victim) {
+		r, err := v.n.Admin().ExplainRoute(t.Context(), &adminv1.ExplainRouteRequest{Vhost: "/", Exchange: "amq.default", RoutingKey: v.name})
+		if !slices.Equal(r.GetQueues(), []string{v.name}) {
+			t.Errorf("got %v and %v, want the queue", r, err)
+		}
+	})
+}
+
+func TestRestoreSaysThatTrimmedMessagesAreNotKept(t *testing.T) {
+	withUndo(t, 1, func(t *testing.T, c *testcluster.Cluster, other *victim) {
+		v := newVictim(t, c, c.Nodes[0], "clicks", "stream", 2)
+		v.askStream(stream.Request{Op: stream.OpTrim, From: queue.Position{Kind: queue.AtOffset, Offset: 1}})
+		if _, err := v.restore(&adminv1.RestoreKeptRequest{}); !strings.Contains(fmt.Sprint(err), "retention") {
+			t.Errorf("got %v, want a refusal that names retention", err)
+		}
+		for _, request := range []*adminv1.RestoreKeptRequest{{To: other.name}, {Kind: undo.KindStream}} {
+			if r, err := v.restore(request); err != nil || !strings.Contains(fmt.Sprint(r.GetWarnings()), "retention") {
+				t.Errorf("%v: got %v and %v, want a warning that names retention", request, r, err)
+			}
+		}
+	})
+}

@@ -174,9 +174,6 @@ func explainRoute(c *call) (any, error) {
 	f := c.fields("exchange", "routing_key")
 	r := &adminv1.ExplainRouteRequest{Vhost: c.params["vhost"]}
 	r.Exchange = f.text("exchange")
-	if r.Exchange == defaultExchange {
-		r.Exchange = ""
-	}
 	r.RoutingKey = f.text("routing_key")
 	r.Headers = f.table("headers")
 	if f.err != nil {

@@ -21,6 +21,9 @@ const (
 // StreamDeleted is the cause that tells the deletion of a stream from that of a queue. It is stored.
 const StreamDeleted = "the stream was deleted"
 
+// NoSubscriber is the cause of the unroutable messages of MQTT clients. It is stored.
+const NoSubscriber = "MQTT topics without a subscriber"
+
 // Reasons returns all reasons.
 func Reasons() (list []string) {
 	for e := queue.ExitRejected; e < queue.Exits; e++ {
@@ -82,6 +85,8 @@ type Source struct {
 	Status Status `json:",omitzero"`
 	Cause  string `json:",omitzero"`
 	Via    string `json:",omitzero"` // the exchange in which Entry.Keys found no queue
+	// Lifetime is LifetimeOf the queue, which may be gone when the loss is listed. Older entries lack it.
+	Lifetime string `json:",omitzero"`
 }
 
 // Client is who has caused a loss. The zero value is nobody.

@@ -197,7 +197,7 @@ func (l *Ledger) rowOf(from Source, now time.Time) *row {
 	s := l.shareOf(&from)
 	r := s.open[from]
 	if r == nil && len(s.open) >= l.shareSize() {
-		from.Name, from.Cause, from.Via = Others, "", ""
+		from.Name, from.Cause, from.Via, from.Lifetime = Others, "", "", ""
 		r = s.open[from]
 	}
 	if r == nil {

@@ -22,6 +22,20 @@ func Temporary(q *meta.Queue) bool {
 		q.Role() == meta.RoleSession || q.Role() == meta.RoleShared
 }
 
+// LifetimeOf returns the flag by which q ends with its clients, if any. It leaves out the queues whose
+// place tells that already, so that Temporaries stay in one row.
+func LifetimeOf(q *meta.Queue) string {
+	switch {
+	case q.Role() != meta.RoleOrdinary || strings.HasPrefix(q.Name, generatedPrefix):
+		return ""
+	case q.Exclusive:
+		return "exclusive"
+	case q.AutoDelete:
+		return "auto-delete"
+	}
+	return ""
+}
+
 // goneQueues holds hashes of the names of the latest temporary queues that were deleted.
 type goneQueues struct {
 	mu           sync.Mutex

@@ -16,7 +16,7 @@ var RouteCommand = noun("route", "", "Message routing", routeExplain)
 var routeExplain = Verb{
 	Use: "explain EXCHANGE KEY", Short: "Show where a message would go, and why",
 	Long: "explain prints each exchange on the way with each binding that was considered, whether it matches and why, alternate exchanges,\n" +
-		"and the queues. Nothing is published. An empty exchange ('') is the default one.",
+		"and the queues. Nothing is published. The default exchange is '' or amq.default.",
 	Example: "brokerctl route explain events order.created\n" +
 		"brokerctl route explain amq.headers '' --header kind=order --output json",
 	Args: AtMost(2, "an exchange and a routing key"), Complete: completeExchanges,
