@@ -60,23 +60,22 @@ func (p *pair) checkHalts() {
 
 // holdings counts the messages of each durable queue of a site. Retention goes on, so it leaves
 // out the streams that have one.
-func (p *pair) holdings(s *site, expected map[string]uint64) (map[string]uint64, error) {
+func (p *pair) holdings(s *site) (map[string]uint64, error) {
 	r, err := p.nodesOf(s)[0].Admin().ListQueues(p.call(), &adminv1.ListQueuesRequest{})
 	if err != nil {
 		return nil, err
 	}
 	return countMessages(slices.DeleteFunc(r.GetQueues(), func(q *adminv1.Queue) bool {
 		return !q.GetDurable() || q.GetExclusive() || p.Lanes[q.GetVhost()].has(retention)
-	}), expected)
+	}))
 }
 
-// countMessages fails if a queue that is expected to have messages is down, as during a change of its
-// leader, because it then has no counts.
-func countMessages(list []*adminv1.Queue, expected map[string]uint64) (map[string]uint64, error) {
+// countMessages fails if a queue is down, as during a change of its leader, because it then has no counts.
+func countMessages(list []*adminv1.Queue) (map[string]uint64, error) {
 	sum := map[string]uint64{}
 	for _, q := range list {
 		name := q.GetVhost() + "/" + q.GetName()
-		if q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN && expected[name] > 0 {
+		if q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN {
 			return nil, fmt.Errorf("the queue %s is down", name)
 		}
 		sum[name] = q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
@@ -89,8 +88,8 @@ func (p *pair) awaitMirror() (copied map[string]uint64) {
 	primary, other := p.sites()
 	p.require("catches up", p.awaitCopy(p.Now()))
 	p.await("catches up", func() (err error) {
-		want, unknown := p.holdings(primary, nil)
-		copied, err = p.holdings(other, want)
+		want, unknown := p.holdings(primary)
+		copied, err = p.holdings(other)
 		return cmp.Or(err, unknown, unless(maps.Equal(copied, want), "the standby has %v, and the primary %v", copied, want))
 	})
 	return copied
@@ -116,7 +115,7 @@ func (p *pair) leaveKeepsake() (check func()) {
 		_, other := p.sites()
 		var after map[string]uint64
 		err := eventually(func() (err error) {
-			after, err = p.holdings(other, before)
+			after, err = p.holdings(other)
 			return err
 		})
 		p.Judge("still", maps.Equal(before, after), false, "the standby had %v, and has %v: %v", before, after, err)

@@ -8,7 +8,7 @@ import (
 
 func TestQueueThatIsDownIsNotEmpty(t *testing.T) {
 	list := []*adminv1.Queue{{Name: "q", State: adminv1.QueueState_QUEUE_STATE_DOWN}}
-	if counts, err := countMessages(list, map[string]uint64{"/q": 1}); err == nil {
+	if counts, err := countMessages(list); err == nil {
 		t.Errorf("got the counts %v, want an error", counts)
 	}
 }
