@@ -78,6 +78,7 @@ func (c *checker) checkPromoted() {
 // checkRescued accounts for every confirmed message. A stream without retention must have it on the
 // successor.
 func (c *checker) checkRescued() {
+	unread, counted := c.unreadAtSuccessor()
 	for _, id := range sorted(c.sent) {
 		p := c.confirm(id)
 		if p == nil || c.unsubscribed(p) {
@@ -91,9 +92,39 @@ func (c *checker) checkRescued() {
 		if c.Type == Stream && !c.trims() {
 			arrived = slices.ContainsFunc(c.got[id], c.bySuccessor)
 		}
-		trimmed := c.trims() && !c.readPast(p)
-		c.judge(rule, arrived, trimmed || c.mayVanish(p), "a confirmed message is gone", id)
+		excused := c.mayVanish(p)
+		switch {
+		case excused, !c.trims(), c.readPast(p):
+		case !counted, c.Promotion.MayLack(p.By.Node, p.To):
+			excused = true
+		case !arrived && unread > 0: // as in checkLosses
+			excused = true
+			unread--
+		}
+		c.judge(rule, arrived, excused, "a confirmed message is gone", id)
 	}
+}
+
+// promotionGap is how many offsets a stream skips in a promotion, once or several times.
+const promotionGap = 4_000_000_000
+
+// unreadAtSuccessor is trimmedUnread for the successor's log. Only an offset behind the gap tells how
+// long that log is, so counted is false without one.
+func (c *checker) unreadAtSuccessor() (unread int, counted bool) {
+	var inherited, last int64 // the former primary's offsets from inherited on may not be in that log
+	for _, d := range c.Deliveries {
+		last = max(last, d.Offset)
+		if d.Offset < promotionGap && (d.From < c.Promotion.Complete || c.bySuccessor(d)) {
+			inherited = max(inherited, d.Offset+1)
+		}
+	}
+	read := map[int64]bool{}
+	for _, d := range c.Deliveries {
+		if d.Offset < inherited || d.Offset >= promotionGap {
+			read[d.Offset] = true
+		}
+	}
+	return int(last%promotionGap) + 1 - len(read), last >= promotionGap
 }
 
 // readPast reports whether a reader of a stream has got a later message before p was old enough to go.
