@@ -248,6 +248,15 @@ func (f *follower) review(ctx context.Context, r *round, failures map[uint64]str
 			added = append(added, f.defs.QueueByID(id))
 		}
 	}
+	// An empty queue has no update when its kept copy is replaced. The new copy runs only once it is asked.
+	for id := range f.feeds {
+		if f.copies[id] != nil || r.updates[id] != nil {
+			continue
+		}
+		if q := f.defs.QueueByID(id); q != nil && !f.barred(q) {
+			added = append(added, q)
+		}
+	}
 	f.hold(ctx, added, failures)
 	own := f.s.broker.State()
 	for id, c := range f.copies {
