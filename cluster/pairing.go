@@ -83,16 +83,16 @@ func (b *Broker) LastingID() string { return cmp.Or(b.State().Pairing().Founder,
 // admitLosses tells a standby of the queues that this node starts with less than they had. The next run
 // would not know of that any more.
 func (b *Broker) admitLosses(ctx context.Context) {
-	older := b.cluster.Missed() > 0 || b.cluster.RolledBack() != nil
-	if !older && !b.opts.StoreLost {
-		return
-	}
-	err := b.cluster.NotifyStandbyOfLoss(ctx, func(q *meta.Queue) bool {
-		return b.State().OnlyOn(q, b.opts.NodeID) && (older || q.Group == 0)
-	})
-	if err != nil {
+	if err := b.cluster.NotifyStandbyOfLoss(ctx, b.LostAtStart); err != nil {
 		b.log.Error("the standby cannot be told that this node has lost messages", "error", err)
 	}
+}
+
+// LostAtStart reports whether this node has the only copy of q, and starts from an older disk or without
+// the store that had it.
+func (b *Broker) LostAtStart(q *meta.Queue) bool {
+	older := b.cluster.Missed() > 0 || b.cluster.RolledBack() != nil
+	return (older || (b.opts.StoreLost && q.Group == 0)) && b.State().OnlyOn(q, b.opts.NodeID)
 }
 
 // Engine is a queue that this node leads. It has either Queue or Stream.

@@ -34,6 +34,8 @@ func remedyOf(trouble error) string {
 // openStore opens the store. A member of a cluster starts with an empty one if its files are beyond
 // repair, because its quorum queues need it.
 func (n *Node) openStore(o store.Options) (*store.Store, error) {
+	files, _ := os.ReadDir(o.Dir) // Open reports any error but a missing directory
+	n.newStore = len(files) == 0
 	s, err := store.Open(o)
 	if !errors.Is(err, store.ErrBeyondRepair) || !membership.HasPeers(rosterFile(n.dir.Path())) {
 		return s, err

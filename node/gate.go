@@ -47,6 +47,13 @@ func (g *gate) learnRole(ctx context.Context, b *cluster.Broker) {
 	n := g.node
 	n.openLinks(b)
 	n.standby.Greet(ctx)
+	n.standby.AdmitLosses(ctx)
+	// A store that is gone altogether cannot report a loss.
+	if n.newStore && !b.Rejoining() && b.State().Pairing().Role == meta.Standby {
+		if err := n.standby.GiveUpCopies(ctx); err != nil {
+			n.log.Error("this node has no store, but the standby counts as complete until its next round", "error", err)
+		}
+	}
 }
 
 // provision declares what the configuration asks for, if the cluster serves.

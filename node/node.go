@@ -93,6 +93,7 @@ type Node struct {
 	// keysLost is set during the start if the store has lost blocks of unknown queues, which may
 	// have had no other copy.
 	keysLost bool
+	newStore bool // the start has found no file of the store
 
 	excluded  atomic.Bool   // the node is no member of its cluster any more
 	adjusting tasks.Mutex   // held to change live or listeners

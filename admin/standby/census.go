@@ -58,8 +58,25 @@ func (s *Service) GiveUpCopies(ctx context.Context) error {
 	if p.Role != meta.Standby && p.Role != meta.Promoting { // a repeated rejoin restores the messages
 		return errChanged
 	}
-	onlyHere := func(q *meta.Queue) bool { return q.Lasts(meta.ThroughStandby) && state.OnlyOn(q, s.broker.NodeID()) }
-	if !slices.ContainsFunc(slices.Collect(state.AllQueues()), onlyHere) {
+	return s.withdrawInstant(ctx, p, func(q *meta.Queue) bool { return state.OnlyOn(q, s.broker.NodeID()) })
+}
+
+// AdmitLosses does the same for a node that starts with less than it had. It must precede the start of
+// the queues, or a promotion could come first.
+func (s *Service) AdmitLosses(ctx context.Context) {
+	p := s.pair()
+	if s.broker.Rejoining() || (p.Role != meta.Standby && p.Role != meta.Promoting) {
+		return
+	}
+	if err := s.withdrawInstant(ctx, p, s.broker.LostAtStart); err != nil {
+		s.log.Error("this node has lost copies, but the standby counts as complete until its next round", "error", err)
+	}
+}
+
+// withdrawInstant does nothing unless one of the copies is lost.
+func (s *Service) withdrawInstant(ctx context.Context, p *pair, lost func(*meta.Queue) bool) error {
+	lostCopy := func(q *meta.Queue) bool { return lost(q) && q.Lasts(meta.ThroughStandby) }
+	if !slices.ContainsFunc(slices.Collect(s.broker.State().AllQueues()), lostCopy) {
 		return nil
 	}
 	return s.edit(ctx, p, func(p *pair) meta.PairRole {

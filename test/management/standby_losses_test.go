@@ -99,6 +99,62 @@ func TestSnapshotOfPrimaryIsHandedBack(t *testing.T) {
 	})
 }
 
+func TestEmptyCopyRunsAfterHandBack(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("empty", "quorum", nil)
+		b.awaitCopy()
+		older := a.snapshot(a.Nodes[0])
+		a.put("q", "lost")
+		b.awaitCopy()
+		kept := b.queue("empty").GetId()
+		a.startFrom(a.Nodes[0], older)
+		b.awaitKept(1)
+		b.handBack(1)
+		b.await("a new copy that runs", func(*adminv1.Standby) bool {
+			r, _ := b.admin.GetQueue(b.ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: "empty"}) // it is briefly missing
+			return r.GetQueue().GetId() != kept && r.GetQueue().GetState() == adminv1.QueueState_QUEUE_STATE_RUNNING
+		})
+	})
+}
+
+func TestStandbyThatStartsWithLessNamesNoInstant(t *testing.T) {
+	testwait.Long(t)
+	for name, lose := range map[string]func(b *site, older string){
+		"snapshot": func(b *site, older string) { b.startFrom(b.Nodes[0], older) },
+		"no store": func(b *site, _ string) {
+			b.must(b.Nodes[0].Stop())
+			b.must(os.RemoveAll(filepath.Join(b.Nodes[0].Config.DataDir, "messages")))
+			b.restart()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				a, b := startSource(t, 1), startSite(t, 3)
+				queues := []string{"p", "q", "r"} // one for each node
+				for _, queue := range queues {
+					a.declare(queue, "classic", nil)
+				}
+				b.follow(a)
+				time.Sleep(5 * time.Second) // all become voters
+				older := b.snapshot(b.Nodes[0])
+				for _, queue := range queues {
+					a.put(queue, "lost")
+				}
+				b.awaitCopy()
+				a.Nodes[0].Kill()
+				b.startFrom(b.Nodes[0], b.Nodes[0].Config.DataDir)
+				b.equal("a plain restart leaves the instant", b.status().GetCompleteUntil() != nil, true)
+				lose(b, older)
+				b.equal("the status has an instant", b.status().GetCompleteUntil() != nil, false)
+				b.promote()
+				b.equal("the promotion has an instant", b.status().GetMissingSince() != nil, false)
+			})
+		})
+	}
+}
+
 func TestOtherEndsOfARollback(t *testing.T) {
 	testwait.Long(t)
 	t.Parallel()
