@@ -34,6 +34,11 @@ func voters(members []raft.Server) (n int) {
 	return n
 }
 
+// Majority returns on how many nodes an entry must be to commit, in the configuration of Members.
+func (g *Group) Majority() int {
+	return voters(g.raft.GetConfiguration().Configuration().Servers)/2 + 1
+}
+
 // Removed reports whether the last applied configuration excludes node.
 func (g *Group) Removed(node string) bool {
 	g.member.mu.RLock()

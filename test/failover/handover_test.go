@@ -6,9 +6,11 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/admin/majority"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Gets without acknowledgement take each message once, while the leadership goes round the nodes.
@@ -46,6 +48,38 @@ func TestGetsDuringHandovers(t *testing.T) {
 		}
 		for range 3 {
 			testmust.Succeed(t, <-moved)
+		}
+	})
+}
+
+// The group of a queue from before the cluster has grown has a single voter at first. A queue with
+// three voters does not enter it meanwhile.
+func TestHandoverIntoGrowingGroup(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1)
+		first := c.Nodes[0]
+		declare := func(n *testcluster.Node, name string) {
+			conn := must(c.DialAMQP(n.URL()))
+			defer conn.Close()
+			must(must(conn.Channel()).QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}))
+		}
+		declare(first, "early")
+		must(c.Add())
+		last := must(c.Add())
+		declare(last, "moved")
+		declare(last, "stays")
+		grown := first.Broker().State().Queue("/", "early").Group
+		testwait.Until(t, "the first group has new members", func() bool {
+			return len(first.Broker().State().ReplicaGroup(grown).Members) == 3
+		})
+
+		must(first.Admin().TransferLeadership(t.Context(), &adminv1.TransferLeadershipRequest{Vhost: "/", Name: "moved", Node: first.Name}))
+		if got := first.Broker().State().Queue("/", "moved").Group; got != grown {
+			t.Fatalf("the queue is in group %d, want %d", got, grown)
+		}
+		members := must(first.Admin().ListMembers(t.Context(), &adminv1.ListMembersRequest{Vhost: "/", Name: "moved"})).GetMembers()
+		if voters, flaws := majority.Copies(members); voters < 2 {
+			t.Errorf("the queue has %d voters: %s", voters, flaws)
 		}
 	})
 }

@@ -82,6 +82,9 @@ func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrende
 	if err != nil {
 		return err
 	}
+	if err := t.awaitVoters(ctx, from); err != nil {
+		return err
+	}
 	proposing, cancel := context.WithTimeout(ctx, g.opts.CallTimeout)
 	begun, err := g.opts.Cluster.Meta().Propose(proposing, meta.ReturnQueue{ID: q.ID, Group: q.Group})
 	cancel()
@@ -134,6 +137,27 @@ func (t *ledGroup) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 		}
 	}
 	return nil, tryLater("none of the nodes that are to keep their copies can lead the queue")
+}
+
+// votersTime bounds awaitVoters.
+const votersTime = 10 * watchEvery
+
+// awaitVoters waits while this group grows, and commits on fewer nodes than from does. A queue that
+// entered it meanwhile would lose copies of its confirmed messages.
+func (t *ledGroup) awaitVoters(ctx context.Context, from *replica.Group) error {
+	for began := time.Now(); ; {
+		def, to := t.groups.opts.Cluster.State().ReplicaGroup(t.group.id), t.groups.member(t.group.id)
+		switch {
+		case def == nil || to == nil:
+			return ErrNotLed
+		case to.Majority() >= min(from.Majority(), len(def.Members)/2+1):
+			return nil
+		case ctx.Err() != nil || time.Since(began) > votersTime:
+			return tryLater("some of its new members have no vote yet")
+		case !t.pause(failoverPoll):
+			return ErrNotLed
+		}
+	}
 }
 
 // fetch copies all of q into this group, leaving it sealed in its own.
