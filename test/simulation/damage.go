@@ -47,7 +47,7 @@ func (w *world) restartDamaged(e event, n *testcluster.Node, rank int, name stri
 	if rank > 1 {
 		time.Sleep(aloneTime)
 	}
-	return n.Start()
+	return startNode(n)
 }
 
 // journalEnd returns the newest file of a node's journal, and the length of its content.

@@ -2,11 +2,13 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
@@ -93,7 +95,7 @@ func (w *world) disturb(s *site, e event) {
 		return
 	}
 	if e.Part == rejoin {
-		w.awaitEarlierRejoin(e)
+		w.awaitReplicas(e)
 	}
 	first, count := e.Node, 1
 	if (parts{killAll, blackout, laggingBlackout, damage}).has(e.Part) {
@@ -196,7 +198,16 @@ func (w *world) disturbNode(s *site, e event, n *testcluster.Node, rank int) err
 		}
 	}
 	w.outage(s, e, n, 0)
-	return n.Start()
+	return startNode(n)
+}
+
+// startNode starts n as a service manager does. A node refuses to start on a disk without any space.
+func startNode(n *testcluster.Node) error {
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		if err := n.Start(); !errors.Is(err, store.ErrNoSpace) || time.Since(began) > patience {
+			return err
+		}
+	}
 }
 
 // outage waits for the length of e. After the given time, no member may report a healthy cluster.

@@ -121,7 +121,7 @@ func (w *world) failReads(e event, n *testcluster.Node) error {
 		if err != nil {
 			return fmt.Errorf("stop: %w", err)
 		}
-		return n.Start()
+		return startNode(n)
 	})
 	<-mended
 	return err

@@ -15,11 +15,12 @@ import (
 // the lanes' rules hold as after a restart.
 const rejoin part = "rejoin"
 
-// awaitEarlierRejoin waits until a node that has rejoined before e has its replicas back.
-func (w *world) awaitEarlierRejoin(e event) {
-	if slices.ContainsFunc(w.Events, func(o event) bool { return o.Part == rejoin && o.At < e.At }) {
+// awaitReplicas waits until the other nodes have the replicas that the rejoin e gives up. They may lack
+// them after an earlier rejoin, or because the first node has declared a file's queues alone.
+func (w *world) awaitReplicas(e event) {
+	if w.plans(definitionsFile) || slices.ContainsFunc(w.Events, func(o event) bool { return o.Part == rejoin && o.At < e.At }) {
 		if err := eventually(func() error { return w.healthOf(w.nodesOf(&w.site)) }); err != nil {
-			w.Violate("health", "after a rejoin: %v", err)
+			w.Violate("health", "before a rejoin: %v", err)
 		}
 	}
 }
