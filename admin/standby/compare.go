@@ -59,7 +59,7 @@ func (f *follower) judge(ctx context.Context, r *round) error {
 
 // releaseIfEmpty releases the copy c if the primary lacks neither messages nor a queue.
 func (k *kept) releaseIfEmpty(c *meta.Queue, theirs *meta.State) {
-	if k.Stage == owed && k.Messages == 0 && theirs.AnyQueue(c.VHost, c.Name) != nil {
+	if k.Stage == owed && k.Messages+k.Stranded == 0 && theirs.AnyQueue(c.VHost, c.Name) != nil {
 		k.Stage = released
 	}
 }
@@ -163,17 +163,21 @@ func (f *follower) compare(ctx context.Context, theirs *meta.State) error {
 		if err != nil {
 			return err
 		}
+		stranded := f.probeStranded(ctx, own, list)
 		var compared []kept
 		for _, k := range list {
 			c := own.QueueByID(k.Copy)
 			if f.findLost(ctx, &k, c, copies[k.Copy], a.Receipts[k.Source]) != nil {
 				continue
 			}
+			if k.noteStranded(stranded[storeFor(own, k)]) != nil {
+				continue
+			}
 			k.Stage, k.Untried = owed, true
 			k.releaseIfEmpty(c, theirs)
 			if k.Stage == owed {
 				f.s.log.Error("the standby keeps what its primary has lost: run brokerctl standby hand-back",
-					"vhost", c.VHost, "queue", c.Name, "messages", k.Messages, "cause", causeTexts[k.Cause])
+					"vhost", c.VHost, "queue", c.Name, "messages", k.Messages+k.Stranded, "cause", causeTexts[k.Cause])
 			}
 			compared = append(compared, k)
 		}
@@ -276,6 +280,9 @@ func probe(_ context.Context, e *cluster.Engine, p *parcel, r *receipt) (err err
 		from := min(p.Probe.Stream.Next, a.Stats.Next)
 		r.Holding.Stream = streamHolding{First: a.Stats.First, Next: a.Stats.Next, Probe: lastOf(e.Stream, from)}
 		r.Taken = a.Stats.Count(from, a.Stats.Next)
+		return err
+	case e.MQTT != nil && len(p.Probe.LostTargets) > 0:
+		r.Stranded, err = e.MQTT.CountStranded(p.Probe.LostTargets)
 		return err
 	case e.MQTT != nil:
 		r.Holding.Digests = e.MQTT.Common(p.Probe.Digests)

@@ -281,8 +281,13 @@ func (f *follower) fail(r *round, id uint64, why string) {
 // write delivers the parcels that pack returns.
 func (f *follower) write(ctx context.Context, r *round, pack func(id uint64, c *replica) *parcel) {
 	parcels, sources := map[uint64]*parcel{}, map[uint64]uint64{}
+	state := f.s.broker.State()
+	lost := lostTargets(state, f.keptAt(state, suspected, owed))
 	for id, c := range f.copies {
 		if p := pack(id, c); p != nil {
+			if u := p.Content.Store; u != nil {
+				u.LostTargets = lost[c.id]
+			}
 			p.Ticket, parcels[c.id], sources[c.id] = c.ticket, p, id
 		}
 	}

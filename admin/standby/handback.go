@@ -130,6 +130,9 @@ func (f *follower) releaseAll(ctx context.Context, h *handBack) error {
 		if err := f.handBack(ctx, own, h); err != nil {
 			return err
 		}
+		if err := f.handBackStranded(ctx, own, h); err != nil {
+			return err
+		}
 	}
 	list := f.keptAt(own, owed)
 	if h.Discard {
@@ -139,6 +142,8 @@ func (f *follower) releaseAll(ctx context.Context, h *handBack) error {
 		if h.Discard || own.QueueByID(k.Copy).Role() == meta.RoleMQTTStore {
 			h.Messages += k.Messages
 		}
+		h.Messages += f.strandedFor(own, k)
+		list[i].Targets, list[i].Stranded = nil, 0
 		list[i].Stage, list[i].Apart, list[i].Discarded = released, k.bars(), h.Discard
 	}
 	if err := f.keep(ctx, list...); err != nil {

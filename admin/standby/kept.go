@@ -32,6 +32,10 @@ type kept struct {
 	Lost, Returned []queue.Range
 	Offset         uint64 // from which the primary lacks a stream
 	Messages       uint64 // that have yet to be handed back
+	// Targets has the IDs of the queues that the primary has lost under the name of the copy. Stranded counts
+	// the QoS 2 messages that waited for them, which Messages leaves out.
+	Targets  []uint64
+	Stranded uint64
 }
 
 // stage says what a kept copy waits for. The numbers are stored.
@@ -242,9 +246,10 @@ func (f *follower) reportKept() {
 	own, r := f.s.broker.State(), keptReport{WentBack: f.pair.Branch.Index != 0}
 	for _, k := range f.keptAt(own, suspected, owed) {
 		r.Count++
-		r.Messages += k.Messages
+		messages := k.Messages + f.strandedFor(own, k)
+		r.Messages += messages
 		if q := own.QueueByID(k.Copy); r.Count <= maxLaggards {
-			r.Copies = append(r.Copies, keptCopy{q.VHost, q.Name, causeTexts[k.Cause], k.Messages})
+			r.Copies = append(r.Copies, keptCopy{q.VHost, q.Name, causeTexts[k.Cause], messages})
 		}
 	}
 	f.pair.Report.Kept = r

@@ -20,6 +20,7 @@ func (f *follower) heed(ctx context.Context, r *round) error {
 	notices, noted := r.History.Notices, f.noted(&r.History)
 	byKind := func(a, b string) int { return cmp.Compare(notices[a].Kind, notices[b].Kind) } // an erasure wins
 	var records []kept
+	lost := map[uint64][]uint64{} // the additions to kept.Targets, by copy
 	f.erasing = false
 	for _, name := range slices.SortedFunc(maps.Keys(notices), byKind) {
 		n := notices[name]
@@ -30,6 +31,12 @@ func (f *follower) heed(ctx context.Context, r *round) error {
 		if (n.Kind == meta.QueueLost || n.Kind == meta.QueueErased) && f.defs.QueueByID(n.Queue) != nil {
 			done = r.At.Sub(n.At) > noticeTime
 		} else if k, ok := f.recordFor(n); ok {
+			if n.Kind == meta.QueueLost && !slices.Contains(k.Targets, n.Queue) && !slices.Contains(lost[k.Copy], n.Queue) {
+				lost[k.Copy] = append(lost[k.Copy], n.Queue)
+			}
+			if k.Cause.isLoss() {
+				k.Targets = slices.Concat(k.Targets, lost[k.Copy])
+			}
 			records = append(records, k)
 		}
 		if n.Kind == meta.UndoErased {
@@ -71,7 +78,7 @@ func (f *follower) recordFor(n meta.Notice) (kept, bool) {
 	was, isKept := f.kept[c.ID]
 	copied := n.Queue != 0 && n.Queue <= f.pair.Known // c is, or stands in for, the copy of n.Queue
 	unwanted := isKept && !was.Cause.isLoss()
-	loss := kept{Copy: c.ID, Source: n.Queue, Cause: lostMessages, Apart: was.Apart}
+	loss := kept{Copy: c.ID, Source: n.Queue, Cause: lostMessages, Apart: was.Apart, Targets: was.Targets}
 	if was.Apart { // the notice may be about a later queue with the name, whose erasure must not cover c
 		loss.Source = was.Source
 	}

@@ -148,6 +148,8 @@ type holding struct {
 	Queue   queue.CopyInventory
 	Stream  streamHolding
 	Digests []uint64 // of an MQTT store
+	// LostTargets stands for all of an MQTT store but the messages for these queues; see kept.Targets.
+	LostTargets []uint64
 }
 
 // update is what a round has found in one queue.
@@ -198,5 +200,6 @@ type receipt struct {
 	Taken   uint64   // by opAdopt: so many of the first messages
 	Empty   bool     // the queue has no message; only earlier releases read it
 
-	Unwanted bool // by opRescue: see errTenantGone
+	Unwanted bool              // by opRescue: see errTenantGone
+	Stranded map[uint64]uint64 // by opProbe: the number of messages for each of holding.LostTargets
 }

@@ -65,7 +65,7 @@ func (s *Service) receive(ctx context.Context, r *request) (map[uint64]*receipt,
 	case opSkip:
 		work = skip
 	case opAdopt:
-		work = adopt
+		work = s.adoptParcel
 	case opProbe:
 		work, limit = probe, s.readers()*s.readers()
 	}
@@ -151,8 +151,8 @@ func addKeys(e *cluster.Engine, all []byte) error {
 	return nil
 }
 
-// adopt appends rescued messages.
-func adopt(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) (err error) {
+// adoptParcel appends rescued messages.
+func (s *Service) adoptParcel(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) (err error) {
 	r.Taken = p.Content.count()
 	switch c := p.Content; {
 	case planted.On(planted.RescueNothing):
@@ -161,6 +161,9 @@ func adopt(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) (err e
 	case c.Stream != nil:
 		return adoptStream(e.Stream, c.Stream)
 	case c.Store != nil:
+		if err := s.catchUp(ctx); err != nil { // the store drops the messages for a queue that it does not know
+			return err
+		}
 		e.MQTT.Adopt(c.Store)
 		return commitStore(ctx, e)
 	case c.Queue != nil:

@@ -36,7 +36,7 @@ func (n *session) readRelays(ctx context.Context, ask *roundRequest) {
 	for _, src := range n.filter(func(src *source) bool { return src.store != nil }) {
 		accepted := src.MQTT.Stats().Accepted
 		relayed := awaitRelay(ctx, src.MQTT, accepted)
-		list, behind := src.store.ReadWaiting(accepted, admit)
+		list, behind := src.store.ReadWaiting(n.before, accepted, admit)
 		if len(list) > 0 {
 			src.update.Content.Store = &mqttstore.Update{Waiting: list}
 		}

@@ -36,8 +36,8 @@ type session struct {
 
 	// The rest describes the current round.
 	fresh   bool
-	began   time.Time // zero once it is finished
-	lastID  uint64
+	began   time.Time   // zero once it is finished
+	before  *meta.State // at its beginning, so the definitions of the round are no older
 	readers int
 	budget  int
 	large   *allowance
@@ -162,7 +162,7 @@ func (n *session) filter(wanted func(*source) bool) (list []*source) {
 
 // begin is the first pass.
 func (n *session) begin(ctx context.Context, ask *roundRequest) error {
-	n.number, n.began, n.lastID = ask.Number, time.Now(), n.broker.State().LastID()
+	n.number, n.began, n.before = ask.Number, time.Now(), n.broker.State()
 	n.left.Store(int64(n.budget))
 	n.pins.Open(n.budget)
 	for _, id := range ask.Close {
@@ -171,7 +171,7 @@ func (n *session) begin(ctx context.Context, ask *roundRequest) error {
 	for id, h := range ask.Open {
 		n.add(id, h)
 	}
-	for id := n.lastID; ask.Index != 0 && !ask.Rest && id > ask.Known; id-- {
+	for id := n.before.LastID(); ask.Index != 0 && !ask.Rest && id > ask.Known; id-- {
 		n.add(id, new(holding))
 	}
 	list := n.filter(func(src *source) bool { return src.queue == nil || src.queue.Dirty() || ask.Halted != 0 })
@@ -253,7 +253,7 @@ func (n *session) finish(ctx context.Context, ask *roundRequest, out *part) erro
 // addLate opens the queues that were declared during the round, unless a message has left them. Without
 // that, a cluster that keeps declaring queues would seldom complete a round.
 func (n *session) addLate() {
-	for id := n.broker.State().LastID(); id > n.lastID; id-- {
+	for id := n.broker.State().LastID(); id > n.before.LastID(); id-- {
 		if src := n.add(id, new(holding)); src != nil && src.Def.Type != meta.TypeStore && src.Queue != nil {
 			n.left.Add(-int64(src.begin(&n.pins, false, n.share(1))))
 			if b, ok := src.Queue.Books(); ok && b.In == b.Present && time.Since(n.began) < lateTime {

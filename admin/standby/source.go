@@ -92,6 +92,8 @@ func (src *source) open(pins *queue.Pins, rest bool) (err error) {
 		return errors.New("it is being restored")
 	case src.Stream != nil:
 		src.stream, err = openStream(src.Stream, &h.Stream, rest)
+	case src.MQTT != nil && len(h.LostTargets) > 0:
+		src.store = src.MQTT.OpenStranded(h.LostTargets)
 	case src.MQTT != nil:
 		src.store = src.MQTT.OpenFeed(h.Digests)
 	case rest:

@@ -68,6 +68,7 @@ func (f *follower) suspectAll(theirs *meta.State) (list []kept) {
 		was, ok := f.kept[c.ID]
 		if ok && was.Cause != lostHistory {
 			k.Cause, k.Apart = was.Cause, true // it stays kept if the primary returns to its later state
+			k.Targets = was.Targets
 		}
 		if q := theirs.AnyQueue(c.VHost, c.Name); q != nil && (!k.Apart || q.ID == was.Source) {
 			k.Source = q.ID

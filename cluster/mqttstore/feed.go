@@ -8,17 +8,19 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/sorted"
 )
 
 // Feed reports the changes of a store to its copy on a standby cluster. Engine.mu guards its fields.
 type Feed struct {
 	e        *Engine
-	topics   map[string]struct{} // that have changed
-	stale    map[uint64]bool     // see Update
-	waiting  map[uint64]bool     // the digests of the batches that the copy has
-	parked   []parked            // that the reader of a hand-back lacks
-	sessions bool                // they have changed
+	topics   map[string]struct{}      // that have changed
+	stale    map[uint64]bool          // see Update
+	waiting  map[uint64][]*meta.Queue // the queues of the batches that the copy has, by digest
+	parked   []parked                 // that the reader of a hand-back lacks
+	lost     map[uint64]bool          // if not nil, it lacks them only for these queues
+	sessions bool                     // they have changed
 }
 
 // Update is a part of those changes. It may be uncommitted.
@@ -27,6 +29,8 @@ type Update struct {
 	Waiting  []Waiting
 	Stale    []uint64 // the digests of further messages and of batches to delete, ascending
 	Sessions map[uint64][]byte
+	// LostTargets are the queues of the source for which stale batches stay. The standby adds them.
+	LostTargets []uint64
 }
 
 func (e *Engine) digest(r *retained) uint64 {
@@ -41,13 +45,17 @@ func setOf(digests []uint64) map[uint64]bool {
 	return set
 }
 
+func (e *Engine) newFeed(stale map[uint64]bool) *Feed {
+	return &Feed{e: e, topics: map[string]struct{}{}, stale: stale, waiting: map[uint64][]*meta.Queue{}, sessions: true}
+}
+
 // OpenFeed replaces the store's feed by one for a copy with these digests.
 func (e *Engine) OpenFeed(digests []uint64) *Feed {
 	unmatched := setOf(digests)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.resume()
-	e.feed = &Feed{e: e, topics: map[string]struct{}{}, stale: unmatched, waiting: map[uint64]bool{}, sessions: true}
+	e.feed = e.newFeed(unmatched)
 	for r := range sorted.Under(e.retained.Tree, nil) {
 		if d := e.digest(r); unmatched[d] {
 			delete(unmatched, d)
@@ -60,7 +68,7 @@ func (e *Engine) OpenFeed(digests []uint64) *Feed {
 		delete(unmatched, b.sum()) // a feed goes by versions
 		if unmatched[d] {
 			delete(unmatched, d)
-			e.feed.waiting[d] = true
+			e.feed.waiting[d] = b.queues
 		}
 	}
 	e.feed.parked = slices.DeleteFunc(e.parking.inOrder(), func(b parked) bool { return unmatched[b.digest] })
@@ -150,6 +158,9 @@ func (f *Feed) Read(u *Update, limit int, sessions bool) (n int, behind bool, _ 
 		if !ok {
 			return 0, true, errDeposed
 		}
+		if f.lost != nil {
+			w = w.only(f.lost)
+		}
 		u.Waiting = append(u.Waiting, w)
 		n += len(w.Data)
 	}
@@ -192,7 +203,9 @@ func (e *Engine) Apply(u *Update) {
 		for _, w := range u.Waiting {
 			e.park(w)
 		}
-		if rest := slices.DeleteFunc(slices.Clone(u.Stale), e.dropParked); len(rest) > 0 {
+		lost := setOf(u.LostTargets)
+		rest := slices.DeleteFunc(slices.Clone(u.Stale), func(d uint64) bool { return e.dropParked(d, lost) })
+		if len(rest) > 0 {
 			for _, r := range slices.Collect(sorted.Under(e.retained.Tree, nil)) {
 				if _, stale := slices.BinarySearch(rest, e.digest(r)); stale {
 					e.forget(r.topic)

@@ -25,7 +25,8 @@ type parked struct {
 	// revision is that of the pairing when it arrived. A node with an earlier one may not know yet that
 	// its cluster has become a standby.
 	revision uint64
-	sum      uint64 // batch.sum; not stored
+	sum      uint64   // batch.sum; not stored
+	targets  []uint64 // the queues that it names, by their IDs at the source
 }
 
 // parking is guarded by Engine.mu.
@@ -77,7 +78,8 @@ func (f *fields) parked(p place) parked {
 
 func (e *Engine) loadParked(p place, f fields) {
 	b := f.parked(p)
-	_, value := splitWaiting(f)
+	queues, value := splitWaiting(f)
+	b.targets = slices.Collect(maps.Keys(queues))
 	b.sum = xxhash.Sum64(value)
 	e.parking.batches[b.digest] = b
 	e.watchRole()
@@ -94,10 +96,10 @@ func (e *Engine) readParked(b parked) (_ Waiting, ok bool) {
 	return Waiting{Digest: b.digest, First: b.first, Count: b.count, Data: f}, true
 }
 
-// dropParked reports whether a batch had that digest.
-func (e *Engine) dropParked(digest uint64) bool {
+// dropParked reports whether a batch had that digest. What waits for lost queues stays.
+func (e *Engine) dropParked(digest uint64, lost map[uint64]bool) bool {
 	b, had := e.parking.batches[digest]
-	if had {
+	if had && e.strand(b, lost) {
 		e.values.remove(b.parts())
 		delete(e.parking.batches, digest)
 	}

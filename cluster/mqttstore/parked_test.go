@@ -73,7 +73,7 @@ func twoVersions(t *testing.T) (*recorder, *Update) {
 	for _, served := range []uint64{1, 2} {
 		e = threeQueues.store(t, l)
 		e.advance(served, 2)
-		list, _ := e.OpenFeed(nil).ReadWaiting(math.MaxUint64, func(int) bool { return true })
+		list, _ := e.OpenFeed(nil).ReadWaiting(e.opts.State(), math.MaxUint64, func(int) bool { return true })
 		u.Waiting = append(u.Waiting, list...)
 	}
 	want(t, "versions", len(u.Waiting), 4)

@@ -68,23 +68,35 @@ func (b *batch) sum() uint64 {
 
 // lostTarget reports whether one of the queues of b is deleted, and so may never have got it.
 func (b *batch) lostTarget(deleted func(queue uint64) bool) bool {
-	f := fields(b.value)
-	f.number()
-	for len(f) > 0 {
-		f.bytes()
-		for range f.number() {
-			if id := f.number(); id != tapped && deleted(id) {
-				return true
-			}
+	for id := range fields(b.value).targets {
+		if id != tapped && deleted(id) {
+			return true
 		}
 	}
 	return false
 }
 
+// targets yields the targets of each message in the fields of tagBatch.
+func (f fields) targets(yield func(uint64) bool) {
+	f.number()
+	for len(f) > 0 {
+		f.bytes()
+		for range f.number() {
+			if !yield(f.number()) {
+				return
+			}
+		}
+	}
+}
+
+func appendName(names []byte, id uint64, name string) []byte {
+	return appendBytes(appendNumbers(names, id), []byte(name))
+}
+
 func (b *backlog) encode() Waiting {
 	var names []byte
 	for _, q := range b.queues {
-		names = appendBytes(appendNumbers(names, q.ID), []byte(q.Name))
+		names = appendName(names, q.ID, q.Name)
 	}
 	return Waiting{Digest: b.digest, First: b.first, Count: uint64(b.count), Data: append(appendBytes(nil, names), b.value...)}
 }
@@ -128,19 +140,23 @@ func (e *Engine) decode(queues map[uint64]string, data fields) (list []Message) 
 
 // ReadWaiting returns the batches up to the message number last that wait and that the copy lacks, for
 // as long as admit accepts their sizes. The next Read reports those that wait no more as stale.
-func (f *Feed) ReadWaiting(last uint64, admit func(bytes int) bool) (list []Waiting, behind bool) {
+//
+// The reader learns of at least the deletions in told. A batch whose queue was deleted later is not
+// stale yet, because the reader could not tell whether that queue is lost.
+func (f *Feed) ReadWaiting(told *meta.State, last uint64, admit func(bytes int) bool) (list []Waiting, behind bool) {
 	f.e.mu.Lock()
 	defer f.e.mu.Unlock()
 	all, unsure := f.e.backlogs()
-	for d := range f.waiting {
-		if all[d] == nil {
+	untold := func(q *meta.Queue) bool { return f.e.opts.Deleted(q.ID) && !told.Deleted(q.ID) }
+	for d, queues := range f.waiting {
+		if all[d] == nil && !slices.ContainsFunc(queues, untold) {
 			delete(f.waiting, d)
 			f.stale[d] = true
 		}
 	}
 	var missing []*backlog
 	for d, b := range all {
-		if !f.waiting[d] && b.first <= last {
+		if f.waiting[d] == nil && b.first <= last {
 			missing = append(missing, b)
 		}
 	}
@@ -150,7 +166,7 @@ func (f *Feed) ReadWaiting(last uint64, admit func(bytes int) bool) (list []Wait
 			return list, true
 		}
 		list = append(list, b.encode())
-		f.waiting[b.digest] = true
+		f.waiting[b.digest] = b.queues
 		delete(f.stale, b.digest) // a new leader begins with all queues of a batch again
 	}
 	return list, unsure
