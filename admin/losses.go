@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -160,10 +161,11 @@ func (svc *lossService) show(ctx context.Context, entries []*losses.Entry, step 
 	out := &adminv1.ListLossesResponse{Truncated: len(sums) > maxListedLosses, Points: lossPoints(entries, step)}
 	var offered []shownLoss
 	for _, e := range sums[:min(len(sums), maxListedLosses)] {
-		cause := e.Explanation()
+		remark := e.Remark()
 		if !c.has(monitoring) {
 			e.Keys, e.Clients = svc.readableKeys(ctx, e), nil
 		}
+		cause := explainLoss(e, remark, &speller)
 		l := &adminv1.LostMessages{Vhost: text(e.VHost.Name), Kind: e.Kind, Name: text(e.Name), Reason: e.Reason, Status: e.Status.String(), Messages: e.Messages,
 			First: timestamppb.New(e.First), Last: timestamppb.New(e.Last), Cause: text(cause), NearestBinding: text(speller.Nearest(e)),
 			RoutingKeys: texts(slices.Clone(e.Keys))}
@@ -183,6 +185,19 @@ func (svc *lossService) show(ctx context.Context, entries []*losses.Entry, step 
 	}
 	svc.undo.offerBursts(ctx, offers)
 	return out
+}
+
+// explainLoss returns the cause of a sum that has only the keys that the caller may read.
+func explainLoss(e *losses.Entry, remark string, speller *losses.Speller) string {
+	parts := []string{e.Cause}
+	if name := speller.NearestExchange(e); name != "" {
+		parts = append(parts, "the most similar is '"+name+"'")
+	}
+	if e.Mismatch != "" && len(e.Keys) > 0 { // like a key, it tells of a message
+		parts = append(parts, e.Mismatch)
+	}
+	parts = append(parts, remark)
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), "; ")
 }
 
 // readableKeys returns the keys of the messages that the caller could have got by a binding.

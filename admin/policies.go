@@ -92,7 +92,8 @@ func (svc *policyService) PutPolicy(ctx context.Context, r *adminv1.PutPolicyReq
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.PutPolicyResponse{Created: created, Warnings: warningsOf(cluster.IdlePolicy(p))}, nil
+	warnings := append(warningsOf(cluster.IdlePolicy(p)), svc.broker.Policies(p.VHost).StrictWarnings(p)...)
+	return &adminv1.PutPolicyResponse{Created: created, Warnings: warnings}, nil
 }
 
 func (svc *policyService) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {

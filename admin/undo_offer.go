@@ -28,6 +28,7 @@ const (
 // neverKept says why there is no restore, for the reasons of losses that losses.KeptAs lacks.
 var neverKept = map[string]string{
 	losses.Unroutable:                "undo keeps no messages that have reached no queue",
+	losses.PublishFailed:             "undo keeps no messages that the broker has not accepted, so publish them again",
 	losses.Returned:                  "their publisher has got them back",
 	losses.Unreachable:               "undo keeps no messages that were lost between nodes",
 	queue.ExitRefused.String():       "undo keeps no messages that a queue has refused",

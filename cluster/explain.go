@@ -147,6 +147,9 @@ func explainBinding(x *routing.Exchange, b *meta.Binding, m *exchange.Message, l
 	return out
 }
 
+// namedMismatches bounds the headers in the reason for one binding.
+const namedMismatches = 5
+
 // reason says why a binding matches or not.
 func reason(kind string, b *meta.Binding, m *exchange.Message, matched bool) string {
 	not := "is not"
@@ -173,7 +176,12 @@ func reason(kind string, b *meta.Binding, m *exchange.Message, matched bool) str
 		if matched {
 			return fmt.Sprintf("the headers match the arguments (x-match: %s)", mode)
 		}
-		return fmt.Sprintf("the headers do not match the arguments (x-match: %s)", mode)
+		why := fmt.Sprintf("the headers do not match the arguments (x-match: %s)", mode)
+		list := exchange.Mismatches(b.Arguments, m.Headers)
+		for _, miss := range list[:min(len(list), namedMismatches)] {
+			why += "; " + miss.String()
+		}
+		return why
 	}
 	return "a fanout exchange takes every binding"
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -67,15 +68,27 @@ func (r *routes) change(c meta.Change) {
 
 func (r *routes) putQueue(q *meta.Queue) {
 	r.note(r.builder.PutQueue(q, r.broker.engines.handle(q)))
-	if q.BlocksPublishers() || r.broker.policies.byVHost[q.VHost].EverBlocked() {
-		r.setOverflow(q)
+	if markedByArgument(q) || r.broker.policies.byVHost[q.VHost].EverMarked() {
+		r.mark(q)
 	}
 }
 
-// setOverflow tells publishers whether they must ask q for room.
-func (r *routes) setOverflow(q *meta.Queue) {
+// markedByArgument reports whether q may need mark even without a policy.
+func markedByArgument(q *meta.Queue) bool {
+	return q.BlocksPublishers() || bytes.Contains(q.Arguments, []byte("x-dead-letter-exchange"))
+}
+
+// mark tells publishers whether they must ask q for room, and consumers what their rejections do.
+func (r *routes) mark(q *meta.Queue) {
 	s, _ := r.broker.policies.settingsOf(q)
-	r.builder.SetBlocksPublishers(q, s.Overflow == queue.BlockPublish && (s.MaxLength >= 0 || s.MaxBytes >= 0))
+	var marks routing.Marks
+	if s.Overflow == queue.BlockPublish && (s.MaxLength >= 0 || s.MaxBytes >= 0) {
+		marks |= routing.MarkBlocks
+	}
+	if s.DeadLetterExchange != nil {
+		marks |= routing.MarkDeadLetters
+	}
+	r.builder.SetMarks(q, marks)
 }
 
 // putExchange adds an exchange with the alternate exchange that policies give it.
@@ -99,10 +112,10 @@ func (r *routes) setAlternate(x *meta.Exchange) {
 
 // applyPolicies applies a vhost's current policies to its affected exchanges and queues.
 func (r *routes) applyPolicies(s *meta.State, vhost string, matters touched) {
-	byPolicy := r.broker.policies.byVHost[vhost].EverBlocked()
+	byPolicy := r.broker.policies.byVHost[vhost].EverMarked()
 	for q := range s.QueuesIn(vhost) {
-		if (byPolicy || q.BlocksPublishers()) && matters(q.Name) {
-			r.setOverflow(q)
+		if (byPolicy || markedByArgument(q)) && matters(q.Name) {
+			r.mark(q)
 		}
 	}
 	for x := range s.ExchangesIn(vhost) {

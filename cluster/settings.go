@@ -84,10 +84,13 @@ func (b *Broker) SettingsOf(q *meta.Queue) *policy.Settings {
 	return set
 }
 
-// hasDeadLetterExchange reports whether an argument or a policy gives q a dead-letter exchange.
+// hasDeadLetterExchange reports whether an argument or a policy gives q a dead-letter exchange. It
+// takes no lock.
 func (b *Broker) hasDeadLetterExchange(q *meta.Queue) bool {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	set, _ := b.policies.settingsOf(q)
-	return set.DeadLetterExchange != nil
+	v := b.Routes(q.VHost)
+	if v == nil {
+		return false
+	}
+	routed := v.Queue(q.Name)
+	return routed != nil && routed.DeadLetters()
 }

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/losses"
 )
 
@@ -17,7 +19,13 @@ type strays struct {
 	key      []byte // of the first
 	returned bool
 	keys     int // changes of the key since the last report of the publisher
+
+	byHeaders bool // a headers exchange has routed the first, and headers are its own
+	headers   []byte
 }
+
+// keptHeaders is the largest buffer of strays.headers that is reused.
+const keptHeaders = 256
 
 // noteStray counts the current message as unroutable.
 func (p *Publisher) noteStray(returned bool) {
@@ -30,7 +38,10 @@ func (p *Publisher) noteStray(returned bool) {
 	if s.n == 0 || newKey || s.exchange != r.exchange || s.returned != returned {
 		keys := s.keys + 1
 		p.reportStrays()
-		*s = strays{0, r.exchange, append(s.key[:0], r.parsed.RoutingKey...), returned, keys}
+		*s = strays{0, r.exchange, append(s.key[:0], r.parsed.RoutingKey...), returned, keys, false, s.headers[:0]}
+		if h := p.props.view.Headers; r.foundIn != nil && r.found != nil && r.found.Type() == exchange.Headers && len(h) <= losses.MaxHeaders {
+			s.byHeaders, s.headers = true, append(s.headers, h...)
+		}
 	}
 	s.n++
 }
@@ -53,7 +64,13 @@ func (p *Publisher) reportStrays() {
 	if s.returned {
 		from.Reason = losses.Returned
 	}
-	ledger.Add(from, s.n, key, p.c.culprit())
+	first := ledger.Add(from, s.n, key, p.c.culprit())
+	if first && s.byHeaders && p.c.Metadata().MayStore(meta.FeatureLostPublishes) {
+		ledger.SetMismatch(from, losses.MismatchOf(p.c.Metadata().BindingsFrom(p.c.VHost, name), s.headers))
+	}
+	if cap(s.headers) > keptHeaders {
+		s.headers = nil
+	}
 	s.n, s.keys = 0, 0
 }
 

@@ -30,7 +30,7 @@ type propsMemo struct {
 // 406. After an error the message is abandoned.
 func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 	if limit := p.c.opts.MaxMessageSize; bodySize > uint64(limit) {
-		return wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", bodySize, limit)
+		return p.fail(wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", bodySize, limit))
 	}
 	if p.vhost == nil || p.crowded || bodySize > budget.Allowance {
 		if err := p.awaitPiles(properties); err != nil {

@@ -68,6 +68,7 @@ type Publisher struct {
 	into       *routing.Traffic // counters of the last message's exchange
 	runs       []exchangeRun    // the exchanges of the batch, in confirm mode
 	strays     *strays          // nil until a message is unroutable
+	failed     *FailedPublishes // nil until Failed needs it
 	sizes      sizeRun
 	active     bool // counted in Stats.Publishers
 
@@ -206,7 +207,10 @@ func (p *Publisher) Finish() error {
 		}
 	}
 	if p.mode != ModeConfirm {
-		return p.accept()
+		if err := p.accept(); err != nil {
+			return p.fail(err)
+		}
+		return nil
 	}
 	p.seq++
 	if p.first == 0 {

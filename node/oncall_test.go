@@ -149,6 +149,7 @@ func TestRefusalsNameTheirChange(t *testing.T) {
 			<-closed
 		})
 		c.wantChanges("failing_clients", "exchange 'events' was deleted")
+		c.wantChanges("lost_messages", "exchange 'events' was deleted")
 
 		const narrowed = "the permissions of user 'ann' in vhost '/' were changed: read"
 		c.commit(meta.SetPermission{Permission: meta.Permission{User: "ann", VHost: "/", Configure: ".*", Write: ".*", Read: "^secret$"}})

@@ -120,10 +120,18 @@ func (f *causeFinder) ofLoss(l *adminv1.LostMessages) causeList {
 	switch l.GetReason() {
 	case losses.Unroutable, losses.Returned:
 		list = f.ofRoute(l.GetVhost(), l.GetName(), l.GetRoutingKeys())
+	case losses.PublishFailed:
+		if strings.HasPrefix(l.GetCause(), losses.NoExchange) {
+			list = f.ofMissing(l.GetVhost(), cluster.Missing{Name: l.GetName(), Exchange: true})
+		}
 	case queue.ExitNoTarget.String():
 		list = append(list, f.ofLetters(l.GetVhost(), l.GetName(), l.GetRoutingKeys())...)
 	}
 	// This node may have applied the cause a moment after the one that has lost the messages.
-	last := l.GetLast().AsTime().Add(skewLimit)
+	return list.until(l.GetLast().AsTime().Add(skewLimit))
+}
+
+// until drops the changes after the last sign of a trouble, such as its repair.
+func (list causeList) until(last time.Time) causeList {
 	return slices.DeleteFunc(list, func(c cause) bool { return c.at.After(last) })
 }

@@ -67,7 +67,7 @@ func (d *diagnosis) consumerTimeouts() {
 		d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: q.Name,
 			Finding:  fmt.Sprintf("the consumer timeout has closed channels that held messages of queue '%s'", q.Name),
 			Evidence: fmt.Sprintf("channels closed: %d, the last %v ago; the timeout was %v", t.Channels, ago.Round(time.Second), t.Timeout),
-			Changes:  d.causes.ofSettings(q.VHost, q.Name, leaseKeys).texts(),
+			Changes:  d.causes.ofSettings(q.VHost, q.Name, leaseKeys).until(t.Last).texts(),
 			Remedy:   "with the policy key ack-lease only the slow message goes back, and workers can ask for more time (docs/leases.md)"})
 	}
 }

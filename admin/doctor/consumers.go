@@ -74,3 +74,32 @@ func (d *diagnosis) inBatches(q *adminv1.Queue) bool {
 	}
 	return q.GetMessagesUnacknowledged() > 0 && q.GetMessagesReady() < window
 }
+
+// nameConsumer adds to a finding about the consumers of a queue the one to look at, if one stands out.
+func nameConsumer(f *adminv1.Finding, why string, all []*adminv1.Consumer) {
+	var active, longest *adminv1.Consumer
+	for _, c := range all {
+		if c.GetActivity() == adminv1.ConsumerActivity_CONSUMER_ACTIVITY_SINGLE_ACTIVE {
+			active = c
+		}
+		if c.GetOldestUnacknowledgedMs() > longest.GetOldestUnacknowledgedMs() {
+			longest = c
+		}
+	}
+	who := func(c *adminv1.Consumer) string { return client(c.GetClientName(), c.GetUser(), c.GetConnection()) }
+	if why == whyUnsettled && longest != nil && longest != active {
+		f.Evidence += "; " + who(longest) + " has held a message the longest"
+	}
+	if active == nil {
+		return
+	}
+	f.Evidence += "; the single active consumer is " + who(active)
+	if len(all) > 1 {
+		f.Evidence += fmt.Sprintf(", and the others (%d) wait because of x-single-active-consumer", len(all)-1)
+	}
+	if why == whySlow {
+		f.Remedy = "find out what holds up the active consumer (brokerctl consumers list); more consumers do not help"
+	} else if len(all) > 1 && (why == whyUnsettled || why == whyIdle) {
+		f.Remedy += "; another takes over when you close the connection of the active one (brokerctl connections close)"
+	}
+}

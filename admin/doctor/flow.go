@@ -60,9 +60,13 @@ func (d *diagnosis) flows() {
 		if why == whyUnused {
 			v.remedy = d.sparingLetters(q.GetVhost(), q.GetName(), v.remedy)
 		}
-		d.found(severity, &adminv1.Finding{Vhost: q.GetVhost(), Object: q.GetName(),
+		f := &adminv1.Finding{Vhost: q.GetVhost(), Object: q.GetName(),
 			Finding: fmt.Sprintf(v.finding, q.GetName()), Evidence: evidence(q), Remedy: v.remedy,
-			Changes: d.causes.ofQueue(q, why, true).texts()})
+			Changes: d.causes.ofQueue(q, why, true).texts()}
+		if v.check == "slow_consumers" || v.check == "failing_consumers" {
+			nameConsumer(f, why, d.Consumers(q.GetVhost(), q.GetName()))
+		}
+		d.found(severity, f)
 	}
 }
 

@@ -22,7 +22,7 @@ var lossRemedies = map[string]string{
 	queue.ExitLetterRefused.String(): "make room in the queue, or set dead-letter-strategy to at-least-once at the source",
 	queue.ExitQueueExpired.String():  "raise or remove expires",
 	queue.ExitDamaged.String():       "check the disk, and restore the queue from a backup",
-	losses.Unroutable:                "correct the routing key or the bindings",
+	losses.PublishFailed:             "correct the publisher or provide what it lacks (brokerctl logs --level warn has the errors), and let it use confirms",
 	losses.Unreachable:               "bring the node back, and use quorum queues, publisher confirms and acknowledgements",
 }
 
@@ -45,9 +45,15 @@ func (d *diagnosis) lostMessages() {
 		d.found(severity, &adminv1.Finding{Vhost: l.GetVhost(), Object: l.GetName(), Changes: d.causes.ofLoss(l).texts(),
 			Finding:  fmt.Sprintf("%s '%s' has lost messages: %s", l.GetKind(), l.GetName(), l.GetReason()),
 			Evidence: fmt.Sprintf("%d in the last %.0f minutes%s", l.GetMessages(), LossWindow.Minutes(), lossDetails(l)),
-			Remedy: cmp.Or(lossRemedies[l.GetReason()], "add consumers, raise the limit, or give the queue a dead-letter exchange") +
-				"; or accept the loss (brokerctl losses intend)" + restoreRemedy(l)})
+			Remedy:   d.lossRemedy(l) + "; or accept the loss (brokerctl losses intend)" + restoreRemedy(l)})
 	}
+}
+
+func (d *diagnosis) lossRemedy(l *adminv1.LostMessages) string {
+	if l.GetReason() == losses.Unroutable {
+		return d.routeRemedy(l)
+	}
+	return cmp.Or(lossRemedies[l.GetReason()], "add consumers, raise the limit, or give the queue a dead-letter exchange")
 }
 
 // restoreRemedy ends with the command, if there is one, so that it can be pasted.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster/records/losses"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -28,7 +29,7 @@ func (d *diagnosis) unroutable() {
 		if l := strays[vhost]; l != nil {
 			severity, latest = warning, fmt.Sprintf("; the latest in '%s'%s", l.GetName(), lossDetails(l))
 		}
-		remedy := strayRemedy(lost, vhost)
+		remedy := strayRemedy(lost, vhost, d.routeRemedy)
 		if dropped > 0 {
 			remedy += "; undo cannot restore dropped messages, so publish them again"
 		}
@@ -40,22 +41,40 @@ func (d *diagnosis) unroutable() {
 	}
 }
 
+const keyRemedy = "correct the routing key or the bindings (brokerctl route explain)"
+
+// routeRemedy advises on unroutable messages by what their exchange looks at.
+func (d *diagnosis) routeRemedy(l *adminv1.LostMessages) string {
+	switch losses.RoutesLike(d.Broker.State().Exchange(l.GetVhost(), l.GetName())) {
+	case "", exchange.Direct, exchange.Topic:
+		return keyRemedy
+	case exchange.Headers, exchange.JMSTopic:
+		return "make the names, values and types of the headers agree with the bindings (brokerctl route explain, with --header)"
+	}
+	return "bind a queue that the exchange can reach (brokerctl route explain)"
+}
+
 // strayRemedy advises on the unroutable messages of a vhost. The bindings of MQTT come and go with
 // sessions, so an operator has none to correct.
-func strayRemedy(lost []*adminv1.LostMessages, vhost string) string {
-	var mqtt, others bool
+func strayRemedy(lost []*adminv1.LostMessages, vhost string, remedyOf func(*adminv1.LostMessages) string) string {
+	var mqtt bool
+	var routes []string
 	for _, l := range lost {
 		switch {
 		case l.GetVhost() != vhost:
 		case l.GetCause() == losses.NoSubscriber:
 			mqtt = true
 		case strayed(l) || l.GetReason() == losses.Returned:
-			others = true
+			routes = append(routes, remedyOf(l))
 		}
 	}
 	var remedies []string
-	if others || !mqtt {
-		remedies = append(remedies, "correct the routing key or the bindings (brokerctl route explain), or give the exchange an alternate exchange")
+	if routes == nil && !mqtt {
+		routes = []string{keyRemedy}
+	}
+	if routes != nil {
+		slices.Sort(routes)
+		remedies = append(remedies, strings.Join(slices.Compact(routes), ", ")+", or give the exchange an alternate exchange")
 	}
 	if mqtt {
 		remedies = append(remedies, "if an MQTT topic should have a subscriber, check the topic (brokerctl losses) and whether the subscriber's "+

@@ -83,6 +83,7 @@ const (
 	FeatureKeptCopies    Feature = 18 // PairNotes, and the requests by which a standby hands back
 	FeatureMoreShelves   Feature = 18 // stored; shelves of streams and of delayed messages, and stream.OpAppendCopy
 	FeatureRedo          Feature = 18 // stored; the redo records of package store
+	FeatureLostPublishes Feature = 18 // stored; losses.PublishFailed and losses.Entry.Mismatch
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
 	FeatureParked        Feature = 18 // stored; a standby has the QoS 2 messages that wait for their queues
 )

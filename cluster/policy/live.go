@@ -18,7 +18,7 @@ type Live struct {
 	known map[policyID]*compiled
 	set   *Set // nil if it must be rebuilt
 
-	everBlocked, everSetUndo bool
+	everMarked, everSetUndo bool
 }
 
 // policyID tells the policies of a vhost apart.
@@ -52,7 +52,7 @@ func (l *Live) Change(steps []Step) (changed *Set, problems []error) {
 		if s.After != nil {
 			c, wrong := compile(s.After)
 			l.known[idOf(s.After)] = c
-			l.everBlocked = l.everBlocked || s.After.BlocksPublishers()
+			l.everMarked = l.everMarked || s.After.BlocksPublishers() || c.setsDeadLetters()
 			l.everSetUndo = l.everSetUndo || c.setsUndo()
 			changed.add(c)
 			problems = append(problems, wrong...)
@@ -91,14 +91,15 @@ func (l *Live) Set() *Set {
 	return l.set
 }
 
-// EverBlocked reports whether any policy, present or past, has chosen the overflow mode block-publish.
-func (l *Live) EverBlocked() bool {
+// EverMarked reports whether any policy, present or past, has set what the routing state marks on a
+// queue: the overflow mode block-publish, or a dead-letter exchange.
+func (l *Live) EverMarked() bool {
 	if l == nil {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.everBlocked
+	return l.everMarked
 }
 
 // EverSetUndo reports whether any policy, present or past, has had KeyUndo.
@@ -116,5 +117,5 @@ func (l *Live) Clone() *Live {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return &Live{Rules: l.Rules, merge: l.merge, known: maps.Clone(l.known), set: l.set,
-		everBlocked: l.everBlocked, everSetUndo: l.everSetUndo}
+		everMarked: l.everMarked, everSetUndo: l.everSetUndo}
 }

@@ -253,3 +253,7 @@ func (c *choice) make(set *Set, list []*compiled, on target, e *Effective) (firs
 	}
 	return first
 }
+
+func (p *compiled) setsDeadLetters() bool {
+	return slices.ContainsFunc(p.settings, func(s setting) bool { return keys[s.key].name == "dead-letter-exchange" })
+}

@@ -1,6 +1,12 @@
 package policy
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
 
 // skippedByRabbitMQ holds, for a key, the queue types to which RabbitMQ 4.2 applies no policy with it.
 var skippedByRabbitMQ = map[string]target{
@@ -19,4 +25,28 @@ var discarding = []string{"delivery-limit", "expires", "max-age", "max-length", 
 // policies protect the node, and vhosts that merge policies have left RabbitMQ's rules.
 func (s *Set) spares(p *compiled, k *key, on target) bool {
 	return s.rules.Strict && !s.merge && !p.operator && p.unfit&on != 0 && slices.Contains(discarding, k.name)
+}
+
+// StrictWarnings names, for each type of queue, the keys of p that Rules.Strict leaves without effect.
+// s may be nil.
+func (s *Set) StrictWarnings(p *meta.Policy) (warnings []string) {
+	if s == nil || !s.rules.Strict {
+		return nil
+	}
+	c, _ := compile(p) // what is wrong with it sets no key
+	for _, kind := range []string{typeClassic, typeQuorum, typeStream} {
+		var names []string
+		on := targetOf(kind) & c.targets
+		for _, set := range c.settings {
+			if k := &keys[set.key]; k.targets&on != 0 && s.spares(c, k, on) {
+				names = append(names, k.name)
+			}
+		}
+		if names != nil {
+			slices.Sort(names)
+			warnings = append(warnings, fmt.Sprintf("%s will not apply to %s queues: RabbitMQ skips this policy for them, and queue.strict_policies is set",
+				strings.Join(names, ", "), kind))
+		}
+	}
+	return warnings
 }

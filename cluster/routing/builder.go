@@ -335,11 +335,11 @@ func (b *Builder) putOwn(v *VHost, exchange string, def *meta.Queue, h queue.Han
 	return nil
 }
 
-// SetBlocksPublishers changes Queue.BlocksAtLimit at once, in all snapshots, if the queue exists.
-func (b *Builder) SetBlocksPublishers(def *meta.Queue, blocks bool) {
+// SetMarks replaces the marks of a queue at once, in all snapshots, if the queue exists.
+func (b *Builder) SetMarks(def *meta.Queue, m Marks) {
 	if v := b.look(def.VHost); v != nil {
 		if q := v.Queue(def.Name); q != nil {
-			q.holds.Store(blocks)
+			q.marks.Store(uint32(m))
 		}
 	}
 }

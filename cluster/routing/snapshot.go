@@ -94,7 +94,7 @@ type Queue struct {
 	local bool
 	store bool                    // of an x-delayed-message exchange
 	past  bool                    // the history of an x-recent-history exchange
-	holds atomic.Bool             // see BlocksAtLimit
+	marks atomic.Uint32           // Marks
 	short func(vhost string) bool // nil unless it deduplicates
 	in    *binding
 }
@@ -122,8 +122,20 @@ func (q *Queue) BlocksPublishers() bool { return q.BlocksAtLimit() || q.ShortOfK
 // ShortOfKeys reports whether q deduplicates in a vhost that is short of memory for keys.
 func (q *Queue) ShortOfKeys() bool { return q.short != nil && q.short(q.Def.VHost) }
 
+// Marks are the settings of a queue that its clients read without a lock, on any node.
+type Marks uint32
+
+// The marks.
+const (
+	MarkBlocks      Marks = 1 << iota // see Queue.BlocksAtLimit
+	MarkDeadLetters                   // see Queue.DeadLetters
+)
+
 // BlocksAtLimit reports whether q has the overflow mode block-publish and a length limit.
-func (q *Queue) BlocksAtLimit() bool { return q.holds.Load() }
+func (q *Queue) BlocksAtLimit() bool { return Marks(q.marks.Load())&MarkBlocks != 0 }
+
+// DeadLetters reports whether q has a dead-letter exchange.
+func (q *Queue) DeadLetters() bool { return Marks(q.marks.Load())&MarkDeadLetters != 0 }
 
 // DropsRepetitions reports whether q might deduplicate messages.
 func (q *Queue) DropsRepetitions() bool {

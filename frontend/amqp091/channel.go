@@ -43,6 +43,7 @@ type channel struct {
 	shared    *frontend.Channel // nil while the channel is closed
 	pub       *frontend.Publisher
 	del       *frontend.Deliveries
+	failed    *frontend.FailedPublishes // of pub, while the channel is closing
 	content   content
 	lastQueue string // what an empty queue name stands for
 	left      bool   // the client has sent channel.close; see note
@@ -258,6 +259,7 @@ func (ch *channel) closeWith(e *wire.Error) {
 		"name", ch.conn.Name, "cause", e)
 	ch.pub.StopConfirms() // the failed message is part of the batch that is about to be pushed
 	ch.flush(false)
+	ch.failed = ch.pub.Failed()
 	ch.end()
 	ch.state = channelClosing
 	ch.send(&wire.ChannelClose{ReplyCode: e.Code, ReplyText: e.Text, ClassID: e.Method.Class(), MethodID: e.Method.Method()})

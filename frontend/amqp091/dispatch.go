@@ -40,6 +40,7 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 	case wire.KeyBasicPublish:
 		// A message behind an invalid acknowledgement must not be published.
 		if err := ch.del.Apply(); err != nil {
+			ch.pub.Failed().Discard(payload[methodIDs:])
 			return nil, err
 		}
 		if err := ch.pub.RouteEncoded(payload[methodIDs:]); err != nil {
@@ -193,6 +194,8 @@ func (ch *channel) frameNotOpen(f wire.Frame) error {
 	}
 	if ch.state == channelClosing {
 		switch key {
+		case wire.KeyBasicPublish:
+			ch.failed.Discard(f.Payload[methodIDs:])
 		case wire.KeyChannelOpen:
 			return wire.Errorf(wire.ChannelError, "second 'channel.open' seen").WithMethod(key)
 		case wire.KeyChannelClose:

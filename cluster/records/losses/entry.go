@@ -16,6 +16,8 @@ const (
 	Unroutable  = "unroutable"
 	Returned    = "returned"    // unroutable, and given back to its publisher
 	Unreachable = "unreachable" // a node did not answer
+	// PublishFailed is for messages without confirms that met an error, or a channel that one had closed.
+	PublishFailed = "publish-failed"
 )
 
 // StreamDeleted is the cause that tells the deletion of a stream from that of a queue. It is stored.
@@ -24,12 +26,15 @@ const StreamDeleted = "the stream was deleted"
 // NoSubscriber is the cause of the unroutable messages of MQTT clients. It is stored.
 const NoSubscriber = "MQTT topics without a subscriber"
 
+// NoExchange is a cause of PublishFailed. It is stored.
+const NoExchange = "the exchange did not exist"
+
 // Reasons returns all reasons.
 func Reasons() (list []string) {
 	for e := queue.ExitRejected; e < queue.Exits; e++ {
 		list = append(list, e.String())
 	}
-	return append(list, Unroutable, Returned, Unreachable)
+	return append(list, Unroutable, Returned, Unreachable, PublishFailed)
 }
 
 // Status says whether a loss needs attention. The numbers are stored.
@@ -114,9 +119,15 @@ type Entry struct {
 	First, Last time.Time
 	Keys        []string `json:",omitzero"`
 	Clients     []Client `json:",omitzero"`
+	// Mismatch says how one of the messages has missed the nearest binding of a headers exchange.
+	Mismatch string `json:",omitzero"`
 	// Credited is the part of Messages that undo has brought back. Report.Judge sets it.
 	Credited uint64 `json:"-"`
 }
+
+// suspects reports whether e only names consumers whose rejections became dead letters. Most of those
+// arrive, so it is not stored.
+func (e *Entry) suspects() bool { return e.Messages == 0 && e.Reason == queue.ExitNoTarget.String() }
 
 // Samples bounds the keys and the clients of an entry.
 const Samples = 3

@@ -25,6 +25,8 @@ const (
 	// maxEntries bounds the open entries of a node, and its closed ones. No share is below minShare.
 	maxEntries, minShare = 4096, 8
 	maxName              = 128 // bytes of Client.Name
+	// maxFailed bounds share.failed. A client can make up those names without any permission.
+	maxFailed = 16
 )
 
 // Options connect a Ledger to its node. All functions must be set.
@@ -38,7 +40,7 @@ type Options struct {
 	MaxBytes int64
 	// Clustered reports whether there are other nodes.
 	Clustered func() bool
-	// DeadLetters reports whether a queue has a dead-letter exchange. It may block.
+	// DeadLetters reports whether a queue has a dead-letter exchange. It must not block.
 	DeadLetters func(*meta.Queue) bool
 }
 
@@ -69,6 +71,20 @@ type owner struct {
 type share struct {
 	open   map[Source]*row
 	closed []*row // about oldest first
+	failed int    // open entries with the reason PublishFailed
+}
+
+// full reports whether a share of this size has no room to name another source.
+func (s *share) full(from *Source, size int) bool {
+	return len(s.open) >= size || (from.Reason == PublishFailed && s.failed >= min(maxFailed, size/2))
+}
+
+func (s *share) close(r *row) {
+	delete(s.open, r.Source)
+	s.closed = append(s.closed, r)
+	if r.Reason == PublishFailed {
+		s.failed--
+	}
 }
 
 // row is an entry in memory.
@@ -118,13 +134,13 @@ func tenants(s *meta.State) (names []string) {
 func (l *Ledger) Stores() bool { return l.Writers != nil && upgrade.Books.In(l.opts.State()) }
 
 // Add records n lost messages. key is the routing key of one, or nil. It allocates only for a new
-// entry or sample.
-func (l *Ledger) Add(from Source, n uint64, key []byte, by Client) {
-	l.AddSince(time.Time{}, from, n, key, by)
+// entry or sample. It reports whether they are the first of their entry.
+func (l *Ledger) Add(from Source, n uint64, key []byte, by Client) (first bool) {
+	return l.AddSince(time.Time{}, from, n, key, by)
 }
 
 // AddSince is Add for a loss that has begun earlier, unless since is zero.
-func (l *Ledger) AddSince(since time.Time, from Source, n uint64, key []byte, by Client) {
+func (l *Ledger) AddSince(since time.Time, from Source, n uint64, key []byte, by Client) (first bool) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -141,9 +157,20 @@ func (l *Ledger) AddSince(since time.Time, from Source, n uint64, key []byte, by
 		by.Name = strings.Clone(by.Name)
 		r.Clients = sample(r.Clients, by)
 	} else if n == 0 {
-		return
+		return false
 	}
 	l.touch(r, burst)
+	return r.Messages == n
+}
+
+// SetMismatch sets Entry.Mismatch in the open entry of a source, if there is one.
+func (l *Ledger) SetMismatch(from Source, text string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r := l.shareOf(&from).open[from]; r != nil {
+		r.Mismatch = text
+		l.touch(r, false)
+	}
 }
 
 // touch has a changed row saved and stored. burst says that it was at rest before. mu is held.
@@ -168,15 +195,20 @@ func (l *Ledger) Blame(q *meta.Queue, how queue.Exit, by Client) {
 		return
 	}
 	from := Source{Place: PlaceOf(l.opts.State(), q), Reason: how.String(), Status: Requested}
-	if Temporary(q) {
+	if Temporary(q) || how == queue.ExitNoTarget {
 		from.Status = Routine
 	}
 	l.Add(from, 0, nil, by)
 }
 
-// Rejected is Blame for a consumer of the queue with this ID.
+// Rejected is Blame for a consumer of the queue with this ID. If the queue has a dead-letter exchange
+// at this moment, the consumer can only have a part in letters that find no queue.
 func (l *Ledger) Rejected(id uint64, by Client) {
-	l.Blame(l.opts.State().QueueByID(id), queue.ExitRejected, by)
+	q, how := l.opts.State().QueueByID(id), queue.ExitRejected
+	if q != nil && l.opts.DeadLetters(q) {
+		how = queue.ExitNoTarget
+	}
+	l.Blame(q, how, by)
 }
 
 func (l *Ledger) shareOf(from *Source) *share {
@@ -196,13 +228,20 @@ func (l *Ledger) rowOf(from Source, now time.Time) *row {
 	l.closeOld(now)
 	s := l.shareOf(&from)
 	r := s.open[from]
-	if r == nil && len(s.open) >= l.shareSize() {
+	if r != nil && r.suspects() && now.Sub(r.Last) > creditSkew { // a loss from now on is not their doing
+		s.close(r)
+		r = nil
+	}
+	if r == nil && s.full(&from, l.shareSize()) {
 		from.Name, from.Cause, from.Via, from.Lifetime = Others, "", "", ""
 		r = s.open[from]
 	}
 	if r == nil {
 		r = &row{Entry: Entry{ID: rand.Uint64(), Source: from, First: now}}
 		s.open[from] = r
+		if from.Reason == PublishFailed {
+			s.failed++
+		}
 	}
 	return r
 }
@@ -214,10 +253,9 @@ func (l *Ledger) closeOld(now time.Time) {
 	}
 	l.closedAt = now
 	for _, s := range l.shares {
-		for from, r := range s.open {
+		for _, r := range s.open {
 			if now.Sub(r.First).Abs() >= entrySpan {
-				delete(s.open, from)
-				s.closed = append(s.closed, r)
+				s.close(r)
 			}
 		}
 		s.closed = slices.Delete(s.closed, 0, max(len(s.closed)-l.shareSize(), 0))
@@ -262,7 +300,7 @@ func (l *Ledger) store(all bool) {
 			l.totals[total] += r.Messages - r.stored
 			l.mu.Unlock()
 		}
-		if !l.Stores() || !state.HasVHost(r.VHost) || l.harmless(state, &r.Entry) {
+		if !l.Stores() || !state.HasVHost(r.VHost) || r.suspects() {
 			continue
 		}
 		w := l.Writers[0]
@@ -273,12 +311,6 @@ func (l *Ledger) store(all bool) {
 		}
 		w.Add(r.VHost.Name, r.Last, func(b *records.Batch) { b.Entries = Encode(b.Entries, r.Entry) })
 	}
-}
-
-// harmless reports whether e only names consumers whose rejections become dead letters.
-func (l *Ledger) harmless(s *meta.State, e *Entry) bool {
-	q := s.Queue(e.VHost.Name, e.Name)
-	return e.Messages == 0 && e.Reason == queue.ExitRejected.String() && q != nil && l.opts.DeadLetters(q)
 }
 
 // takeDue returns copies of the rows to store now, and forgets deleted vhosts.

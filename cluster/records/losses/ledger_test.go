@@ -110,3 +110,25 @@ func TestACreditIsNotForALaterLoss(t *testing.T) {
 		t.Errorf("the purge is %v and the later removal %v, want only the purge restored", purged.Status, removed.Status)
 	}
 }
+
+func TestMadeUpExchangesLeaveRoomForOtherLosses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := inMemory()
+		for range 2 {
+			time.Sleep(entrySpan)
+			for i := range maxEntries {
+				from := sourceAt("/", fmt.Sprint(i))
+				from.Reason = PublishFailed
+				l.Add(from, 1, nil, Client{})
+			}
+			l.Add(sourceAt("/", "q"), 1, nil, Client{})
+			counts := map[string]uint64{}
+			for _, e := range l.Recent(Query{Since: time.Now()}) {
+				counts[e.Name] += e.Messages
+			}
+			if counts["q"] != 1 || counts[Others] != maxEntries-maxFailed {
+				t.Errorf("%d of the queue, and %d without a name", counts["q"], counts[Others])
+			}
+		}
+	})
+}

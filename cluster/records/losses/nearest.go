@@ -38,6 +38,7 @@ func (s *Speller) Nearest(e *Entry) (best string) {
 	}
 	switch {
 	case len(e.Keys) == 0 || e.Status == Routine && e.Reason != Returned:
+	case x != nil && RoutesLike(x) == exchange.Headers: // it ignores keys
 	case e.Via == DefaultExchange:
 		for q := range s.State.QueuesIn(e.VHost.Name) {
 			if !try(q.Name) {
@@ -52,6 +53,35 @@ func (s *Speller) Nearest(e *Entry) (best string) {
 		}
 	}
 	return best
+}
+
+// NearestExchange returns the exchange whose name is most like the one that e has missed, if one is
+// similar and that one is still missing.
+func (s *Speller) NearestExchange(e *Entry) (best string) {
+	if e.Cause != NoExchange || s.State.Exchange(e.VHost.Name, e.Name) != nil {
+		return ""
+	}
+	least := len(e.Name)/2 + 1
+	for x := range s.State.ExchangesIn(e.VHost.Name) {
+		if s.work += len(e.Name)*len(x.Name) + candidateWork; s.work >= spellerWork {
+			return ""
+		}
+		if d := spelling.Distance(e.Name, x.Name); d < least {
+			best, least = x.Name, d
+		}
+	}
+	return best
+}
+
+// RoutesLike returns the type by whose rules x routes, or "" if x is nil or its type is unknown.
+func RoutesLike(x *meta.Exchange) string {
+	if x == nil {
+		return ""
+	}
+	if t := exchange.TypeOf(x.Type, x.Arguments); t != nil {
+		return t.Name
+	}
+	return ""
 }
 
 // fill replaces the wildcards of a topic pattern by the words that key has in their places.

@@ -39,7 +39,8 @@ func (r Report) Add(entries ...Entry) {
 }
 
 func (e *Entry) newerThan(old *Entry) bool {
-	return cmp.Or(cmp.Compare(e.Messages, old.Messages), cmp.Compare(len(e.Clients), len(old.Clients)), e.Last.Compare(old.Last)) > 0
+	return cmp.Or(cmp.Compare(e.Messages, old.Messages), cmp.Compare(len(e.Clients), len(old.Clients)), e.Last.Compare(old.Last),
+		cmp.Compare(e.Mismatch, old.Mismatch)) > 0
 }
 
 // Stored reads what all nodes have stored. After an error the report has a part of it.
@@ -76,9 +77,12 @@ func latestFirst(a, b *Entry) int {
 
 // Sum merges the result of Judge into one entry for each source, by status and then latest first.
 func Sum(entries []*Entry) []*Entry {
-	sums, blamed := map[Source]*Entry{}, map[Source][]*Entry{}
+	sums, parts, blamed := map[Source]*Entry{}, map[Source][]*Entry{}, map[Source][]*Entry{}
 	deed := func(e *Entry) Source { return Source{Place: e.Place, Reason: e.Reason} }
 	for _, e := range entries {
+		if e.Messages > 0 {
+			parts[e.Source] = append(parts[e.Source], e)
+		}
 		switch sum := sums[e.Source]; {
 		case e.Messages == 0:
 			blamed[deed(e)] = append(blamed[deed(e)], e)
@@ -86,6 +90,7 @@ func Sum(entries []*Entry) []*Entry {
 			sums[e.Source] = new(*e)
 		default:
 			sum.Messages, sum.Keys, sum.Clients = sum.Messages+e.Messages, sample(sum.Keys, e.Keys...), sample(sum.Clients, e.Clients...)
+			sum.Mismatch = cmp.Or(sum.Mismatch, e.Mismatch)
 			sum.Credited += e.Credited
 			if e.First.Before(sum.First) {
 				sum.First = e.First
@@ -93,23 +98,33 @@ func Sum(entries []*Entry) []*Entry {
 		}
 	}
 	for _, sum := range sums {
-		did, skew := deed(sum), records.ClockSkew
-		if sum.Reason == queue.ExitNoTarget.String() { // letters die in other ways too, so the times must agree
-			did.Reason, skew = queue.ExitRejected.String(), creditSkew
-		}
-		for _, e := range blamed[did] {
-			if e.First.Sub(sum.Last) < skew && sum.First.Sub(e.Last) < skew {
-				sum.Clients = sample(sum.Clients, e.Clients...)
+		for _, e := range blamed[deed(sum)] {
+			if more := sample(sum.Clients, e.Clients...); len(more) > len(sum.Clients) && slices.ContainsFunc(parts[sum.Source], e.coincides) {
+				sum.Clients = more
 			}
 		}
 	}
 	return slices.SortedFunc(maps.Values(sums), func(a, b *Entry) int { return cmp.Or(cmp.Compare(a.Status, b.Status), latestFirst(a, b)) })
 }
 
-// Explanation returns the cause of a result of Sum, with what its clients have to do with it.
-func (e *Entry) Explanation() string {
-	if e.Reason == queue.ExitNoTarget.String() && len(e.Clients) > 0 {
-		return e.Cause + "; consumers rejected messages at that time"
+// coincides reports whether the clients of e were at work at the time of a loss.
+func (e *Entry) coincides(loss *Entry) bool {
+	skew := records.ClockSkew
+	if e.suspects() { // letters die in other ways too, so the times must agree
+		skew = creditSkew
 	}
-	return e.Cause
+	return e.First.Sub(loss.Last) < skew && loss.First.Sub(e.Last) < skew
+}
+
+// Remark returns what a reader of a result of Sum should know besides its cause, or "".
+func (e *Entry) Remark() string {
+	switch {
+	case e.Reason == queue.ExitNoTarget.String() && len(e.Clients) > 0:
+		return "consumers rejected messages at that time"
+	case e.Reason == queue.ExitRefused.String():
+		return "a publisher without confirms is not told"
+	case e.Reason == PublishFailed:
+		return "at least this many, sent without confirms"
+	}
+	return ""
 }
