@@ -84,23 +84,3 @@ func restartWithNacked(t *testing.T, writes string, size int, paged bool) {
 		}
 	}
 }
-
-// A standby that finds other messages at its offsets hands its whole copy back.
-func TestOffsetsOfNackedMessagesAreNotReused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &site{opts: Options{ID: 1, Durable: true, Settings: NoSettings}, log: newScriptLog()}
-		s.start()
-		defer s.stop()
-		<-put(s.q, rec(0, 8, true)).completed
-		s.setFull(true)
-		<-put(s.q, rec(1, 8, true)).completed
-		var before, after uint64
-		s.q.call(func() { before = s.q.backlog.end() })
-		s.stop()
-		s.start()
-		s.q.call(func() { after = s.q.backlog.end() })
-		if after < before {
-			t.Errorf("new messages begin at offset %d, but those below %d were in use", after, before)
-		}
-	})
-}

@@ -74,10 +74,6 @@ func (m *deliveredMark) recover(r *block.Recovered, found uint64) (next uint64) 
 	m.recoverNote(r)
 	m.horizons = newHorizons(m.q)
 	next = max(found, max(r.Mark, implicitMark)+transientReach)
-	if !m.q.opts.Replicated {
-		// A full disk may have refused both later messages and their mark. A standby still has them.
-		next = max(next, found+transientReach)
-	}
 	if o := &m.q.opts; found == 0 && (o.Settings.Frozen || r.Mark == 0 && !r.Clean && !o.Replicated) {
 		// The mark may be lost with the queue's data, while other nodes hold deliveries.
 		next, m.missing = max(next, farSerials+rand.Uint64N(farSerials)), true
