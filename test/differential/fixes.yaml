@@ -5,6 +5,7 @@
 # why       in its place, for a released fix that the changelog does not name
 # matches   regular expressions for the lines of TestOracle that the fix explains
 # omits     what the generator leaves out, because the release refuses, loses or reorders messages there
+# random    two clusters of the release can differ in that way too
 #
 # The lines about commands.txt begin with upgraded, new or ahead. A change that waits for upgrade finish
 # must match only new.
@@ -82,5 +83,6 @@
         - '^(amqp10|stream) \w+ from mqtt.*\.reply-to: - => "/exchanges/'
         - '^stomp .*\.reply-to: "/reply-queue//.*" => "/'
         - '^stomp .*\.(x-)?bytes: - => "raw"$'
-    - why: This release names a new quorum queue's leader only if the election has ended in time, on either cluster.
+    - why: This release names a new quorum queue's leader only if the election has ended in time.
+      random: true
       matches: ['^amqp10 PUT /queues/\S+ as guest response\.value0\.leader: ("\*" => -|- => "\*")$']

@@ -83,7 +83,7 @@ func compareReleases(t *testing.T, commit, old, current string, fault planted.Fa
 	for i := range games {
 		games[i] = generate(*firstSeed+uint64(i), variant{restarts: true, omitted: fixes.omitted()}).begin(pair{oracle[0].broker, upgraded[0].broker})
 	}
-	each(games, func(g *game) { g.advance(g.half, incidental) })
+	each(games, func(g *game) { g.advance(g.half, slices.Concat(incidental, fixes.random())) })
 	oracle.restart(t, old)
 	upgraded.restart(t, current)
 	each(games, func(g *game) {
@@ -132,4 +132,13 @@ func (known table) omitted() (scenes []string) {
 		}
 	}
 	return scenes
+}
+
+// random returns the rows that also apply before the upgrade.
+func (known table) random() (some table) {
+	for _, section := range known {
+		section.Rows = slices.DeleteFunc(slices.Clone(section.Rows), func(r row) bool { return !r.Random })
+		some = append(some, section)
+	}
+	return some
 }

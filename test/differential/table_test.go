@@ -33,6 +33,7 @@ type row struct {
 	Loses, Protects                 string
 	Matches                         []*regexp.Regexp
 	Omits                           []string
+	Random                          bool
 }
 
 // aboutMessages matches the lines that say which messages have arrived. No row can excuse them.
