@@ -83,9 +83,9 @@ func (s *sample) strike(effect Effect, node string, second time.Duration) {
 // handBack repeats a message after a node has crashed with a disk in that state, and a switchover.
 func (s *sample) handBack(disk Effect, switchover time.Duration) {
 	s.repeat(true)
-	s.Home, s.Deliveries[1].Committed = "own", at(11).To
-	s.strike(disk, "own", 4)
-	s.strike(Crash, "own", 4)
+	s.Deliveries[1].Span, s.Deliveries[1].Committed = at(20), at(20).To
+	s.strike(disk, "own", 9)
+	s.strike(Crash, "own", 9)
 	s.strike(Switch, "own", switchover)
 }
 
@@ -122,9 +122,9 @@ func TestRules(t *testing.T) {
 		}},
 		{"ack lost with the queue's node", "", Traits{Type: Classic}, func(s *sample) { s.repeat(true); s.Home = "other"; s.strike(Crash, "other", 11) }},
 		{"ack lost with a third node", "again", Traits{Type: Classic}, func(s *sample) { s.repeat(true); s.Home = "own"; s.strike(Crash, "other", 11) }},
-		{"handed back after refused writes", "", Traits{Type: Classic}, func(s *sample) { s.handBack(Alarm|Stall, 25) }},
-		{"handed back after a mere alarm", "again", Traits{Type: Classic}, func(s *sample) { s.handBack(Alarm, 25) }},
-		{"consumed after the hand-back", "again", Traits{Type: Classic}, func(s *sample) { s.handBack(Alarm|Stall, 5) }},
+		{"handed back after refused writes", "", Traits{Type: Classic}, func(s *sample) { s.handBack(Alarm|Stall, 9) }},
+		{"handed back after a mere alarm", "again", Traits{Type: Classic}, func(s *sample) { s.handBack(Alarm, 9) }},
+		{"handed back by a later switchover", "again", Traits{Type: Classic}, func(s *sample) { s.handBack(Alarm|Stall, 25) }},
 		{"repeated by a link", "", Traits{Type: Quorum, Linked: true}, func(s *sample) { s.repeat(true); s.strike(Crash, "other", 11) }},
 		{"back, although the link sent one copy", "again", Traits{Type: Quorum, Linked: true}, func(s *sample) {
 			s.repeat(true)

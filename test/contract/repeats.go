@@ -140,7 +140,7 @@ func (c *checker) mayGetCopy(conn *Connection, relayed bool, o *Delivery) bool {
 // mayReturn reports whether the queue may have a delivered message again by that time. A committed
 // settlement is final, whatever happens to nodes and links.
 func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
-	if c.HandBacks(Span{c.first(o.ID).From, by}) > 0 || c.takenForLost(o, by) {
+	if c.HandBacks(Span{c.first(o.ID).From, by}) > 0 {
 		return true
 	}
 	if o.Committed > 0 && o.Committed < by {
@@ -151,33 +151,16 @@ func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
 
 // HandBacks returns how often a switchover may have returned the standby's copy of a message that was
 // sent at the start of s. A rejoin gives the messages of a classic queue new offsets and times, so the
-// standby has no proof that the primary still has them.
+// standby has no proof that the primary still has them. Neither has it after a restart with writes
+// that a full disk has refused during a switchover, because only then does the standby get those.
 func (h *History) HandBacks(s Span) (n int) {
 	for _, i := range h.Incidents {
-		if i.Effect&Refill != 0 && i.Overlaps(s) && h.During(Span{i.From, s.To}, Switch) {
+		wentBack := i.Effect == Alarm|Stall && h.During(i.Span, Switch) && h.During(Span{i.From, i.To + noticeTime}, Crash|Stop, i.Nodes...)
+		if (wentBack || i.Effect&Refill != 0) && i.Overlaps(s) && h.During(Span{i.From, s.To}, Switch) {
 			n++
 		}
 	}
 	return n
-}
-
-// takenForLost reports whether a switchover may have handed back a message that was consumed as o. A
-// classic queue that restarts with writes that its full disk has refused has gone back. The standby
-// then keeps what the queue lacks when it notices that, at the latest in the next switchover.
-func (c *checker) takenForLost(o *Delivery, by time.Duration) bool {
-	return !c.replicated(by) && slices.ContainsFunc(c.Incidents, func(full *Incident) bool {
-		if full.Effect != Alarm|Stall || o.To < full.From || c.first(o.ID).From > full.To+noticeTime ||
-			!c.During(Span{full.From, full.To + noticeTime}, Crash|Stop, full.Nodes...) {
-			return false
-		}
-		noticed := Never
-		for _, i := range c.Incidents {
-			if i.Effect&Switch != 0 && i.To > full.To && i.From < by {
-				noticed = min(noticed, i.To)
-			}
-		}
-		return noticed != Never && o.From < noticed
-	})
 }
 
 // markSlack is how many messages a new leader may mark although no consumer held them.
