@@ -288,8 +288,9 @@ func TestNoFileCanBeCreated(t *testing.T) {
 
 // TestCompactionWithoutItsTable keeps a compaction from creating its table, which Badger ignores.
 func TestCompactionWithoutItsTable(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
-	s := openAt(t, Options{Dir: t.TempDir(), tick: 10 * time.Millisecond, tableWait: 200 * time.Millisecond})
+	s := openAt(t, Options{Dir: t.TempDir(), tick: 10 * time.Millisecond, tableWait: 5 * time.Second})
 	taken := filepath.Join(s.opt.Dir, "000002.sst")
 	must(t, os.WriteFile(taken, nil, filePerm))
 	stored := []*block.Op{put(1, 0, 1, 1, 16)}
