@@ -2,12 +2,13 @@ package queue
 
 import "fmt"
 
-// purgeMode says whether Settings.Undo applies to a purge.
+// purgeMode says whether Settings.Undo applies to a purge, and whether that is a loss.
 type purgeMode uint8
 
 const (
 	undoable purgeMode = iota
 	forever
+	refilled // undoable, but no loss: a restore adds the messages again
 )
 
 // Purge implements Handle.
@@ -59,7 +60,11 @@ func (q *Queue) purgeAs(mode purgeMode, stored func(error)) (n int, err error) {
 
 // purgeRun removes the records [lo, hi] of b for a purge.
 func (q *Queue) purgeRun(b *memBlock, lo, hi uint32, mode purgeMode) {
-	q.books.leave(ExitPurged, run{b, lo, hi})
+	how := ExitPurged
+	if mode == refilled {
+		how = ExitConsumed
+	}
+	q.books.leave(how, run{b, lo, hi})
 	q.fates.left(FatePurged, b.offsets(lo, hi))
 	if mode == forever {
 		q.settleIn(b, lo, hi)

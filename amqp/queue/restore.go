@@ -20,7 +20,7 @@ func (rs *Restorer) Begin(b *Batch) {
 			return
 		}
 		rs.only = b
-		q.backlog.purge(undoable)
+		q.backlog.purge(refilled)
 		dl := &q.deadLetters
 		dl.routeFound()
 		for _, d := range dl.drops {
