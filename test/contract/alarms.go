@@ -63,7 +63,7 @@ func (h *History) unheard(alarm *Incident, s Span, node string) bool {
 		if i.Effect&Switch != 0 && i.Overlaps(alarm.Felt()) { // the alarm may be the other cluster's
 			return true
 		}
-		return i.Effect&Losses != 0 && i.Effect&Alarm == 0 && s.Overlaps(Span{i.From, i.To + 2*AlarmTime}) &&
+		return i.Effect&Losses&^Drain != 0 && i.Effect&Alarm == 0 && s.Overlaps(Span{i.From, i.To + 2*AlarmTime}) &&
 			(i.strikes(node) || slices.ContainsFunc(alarm.Nodes, i.strikes))
 	})
 }

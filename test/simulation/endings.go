@@ -7,7 +7,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -21,8 +20,7 @@ import (
 func (p *pair) finish() {
 	p.checkHalts()
 	p.awaitMirror()
-	_, again, found := strings.Cut(p.log(), "a queue is copied again")
-	p.Judge("copied again", !found, p.plans(rejoin), "%.200s", again)
+	p.checkRecopies()
 	plays := map[part]func() error{deadStandby: p.loseStandby, wrongSource: p.replaceSource, rolledBack: p.rollBack,
 		diskSnapshots: p.startFromSnapshots, removedNode: p.removeNode, nodeDown: p.switchWithoutNode, staleBackup: p.backUpStandby}
 	for kind, play := range plays {
@@ -207,4 +205,22 @@ func (p *pair) rollBack() error {
 		time.Sleep(time.Second)
 	}
 	return nil
+}
+
+var recopied = regexp.MustCompile(`a queue is copied again.* vhost=(\S+).*`)
+
+// checkRecopies requires a cause for each copy that was replaced. A former primary has not stored its
+// transient messages, so its restart leaves holes in their queues.
+func (p *pair) checkRecopies() {
+	var restarted bool
+	p.Locked(func() {
+		if i := slices.IndexFunc(p.Incidents, func(i *contract.Incident) bool { return part(i.Name) == switchover }); i >= 0 {
+			since := contract.Span{From: p.Incidents[i].From, To: contract.Never}
+			restarted = p.during(since, kill, killAll, powerCut, blackout, restart, laggingPowerCut, laggingBlackout)
+		}
+	})
+	again := slices.DeleteFunc(recopied.FindAllStringSubmatch(p.log(), -1), func(m []string) bool {
+		return restarted && slices.ContainsFunc(p.lanes, func(l *lane) bool { return l.vhost == m[1] && l.has(transient) })
+	})
+	p.Judge("copied again", len(again) == 0, p.plans(rejoin), "%q", again)
 }

@@ -44,7 +44,7 @@ var rules = map[string]string{
 	"resumes":      "After a failed switchover one of the clusters serves again.",
 	"refuses":      "A standby refuses clients.",
 	"catches up":   "After the faults the standby has the primary's definitions and messages.",
-	"copied again": "A queue is copied anew only after a rejoin.",
+	"copied again": "A queue is copied anew only after a rejoin, or after a restart of a former primary with transient messages.",
 	"token":        "A message that goes from queue to queue is always in one of them.",
 	"vault":        "A queue without consumers keeps each message through all changes of the primary.",
 	"still":        "A standby that hears nothing, or hears a wrong source, keeps all that it has.",
