@@ -37,21 +37,32 @@ func (h *History) CheckAlarms(probes []AlarmProbe) {
 			}
 		}
 		for _, q := range h.Queues {
-			first, bytes := map[*Connection]*Publish{}, map[*Connection]int{}
-			for _, p := range q.Publishes {
-				if p.From < i.From+AlarmTime || p.From >= i.To {
-					continue
-				}
-				// A node blocks a connection as soon as it publishes, and handles what it has read by then.
-				if first[p.By] == nil {
-					first[p.By] = p
-				}
-				bytes[p.By] += p.Size
-				if p.From > first[p.By].From && (p.By.Protocol != AMQP10 || bytes[p.By] > 2*windowOverrun) {
-					h.Judge("alarm", p.Outcome != Confirmed || p.To >= i.To, h.unheard(i, Span{first[p.By].From, min(p.To, i.To)}, p.By.Node),
-						"a publish was confirmed during %v: %v", i, p)
-				}
-			}
+			h.checkBlocked(i, q)
+		}
+	}
+}
+
+// checkBlocked judges the publishers of q during an alarm. Each connection counts as one case, because
+// one that is blocked sends far less than one that is not.
+func (h *History) checkBlocked(alarm *Incident, q *Queue) {
+	first, bytes, counted := map[*Connection]*Publish{}, map[*Connection]int{}, map[*Connection]bool{}
+	for _, p := range q.Publishes {
+		if p.From < alarm.From+AlarmTime || p.From >= alarm.To {
+			continue
+		}
+		// A node blocks a connection as soon as it publishes, and handles what it has read by then.
+		if first[p.By] == nil {
+			first[p.By] = p
+		}
+		bytes[p.By] += p.Size
+		if p.From <= first[p.By].From || (p.By.Protocol == AMQP10 && bytes[p.By] <= 2*windowOverrun) {
+			continue
+		}
+		held := p.Outcome != Confirmed || p.To >= alarm.To
+		excused := h.unheard(alarm, Span{first[p.By].From, min(p.To, alarm.To)}, p.By.Node)
+		if !counted[p.By] || (!held && !excused) {
+			counted[p.By] = true
+			h.Judge("alarm", held, excused, "a publish was confirmed during %v: %v", alarm, p)
 		}
 	}
 }
@@ -63,7 +74,7 @@ func (h *History) unheard(alarm *Incident, s Span, node string) bool {
 		if i.Effect&Switch != 0 && i.Overlaps(alarm.Felt()) { // the alarm may be the other cluster's
 			return true
 		}
-		return i.Effect&Losses&^Drain != 0 && i.Effect&Alarm == 0 && s.Overlaps(Span{i.From, i.To + 2*AlarmTime}) &&
+		return i.Effect&Losses != 0 && i.Effect&Alarm == 0 && s.Overlaps(Span{i.From, i.To + 2*AlarmTime}) &&
 			(i.strikes(node) || slices.ContainsFunc(alarm.Nodes, i.strikes))
 	})
 }
