@@ -47,7 +47,7 @@ func TestRejectionsThatArrivedAreNotBlamed(t *testing.T) {
 				ch.must(takeOne(ann, "pay").Reject(false))
 				takeOne(ch, "dead")
 				c.setPolicyIn("/", "wrong", "^pay$", 1, definition)
-				time.Sleep(3 * time.Second)
+				time.Sleep(3 * time.Second) // of fake time, which separates the two rejections
 				ch.must(takeOne(c.channel(t, 0), "pay").Reject(false))
 				c.wantFinding("lost_messages", `; by guest at [^ ,]+: `)
 			})
@@ -69,7 +69,7 @@ func TestFailedPublishesAreLosses(t *testing.T) {
 		failing(ch.Channel, "confirmed", amqp.Publishing{})
 		failing(orPanic(c.dial(t, 0).Channel()), "invocies", amqp.Publishing{})
 		const misspelt = "the exchange did not exist; the most similar is 'invoices'" + atLeast
-		time.Sleep(3 * time.Minute) // of fake time
+		time.Sleep(3 * time.Minute) // of fake time, which the finding must outlast
 		c.wantFinding("lost_messages", "^1 in .*"+misspelt+"; by guest .*publish them again")
 
 		failing(orPanic(c.dial(t, 0).Channel()), "invoices", amqp.Publishing{Expiration: "secret"})
@@ -138,7 +138,7 @@ func TestAStuckSingleActiveConsumerIsNamed(t *testing.T) {
 		ann.handleEach("ledger", "stuck", 1, func(amqp.Delivery) {})
 		ch.handleEach("ledger", "standby", 1, ackEvery(1))
 		ch.send("", "ledger", nil, "1", "2", "3")
-		time.Sleep(40 * time.Second) // of fake time
+		time.Sleep(40 * time.Second) // of fake time, after which the consumer counts as slow
 		c.wantFinding("slow_consumers", `active consumer is a client of user 'ann' at .* others \(1\) wait .*connections close`)
 	})
 }
@@ -153,9 +153,9 @@ func TestARepairIsNoCauseOfRefusals(t *testing.T) {
 			_, _, err := orPanic(conn.Channel()).Get("jobs", false)
 			c.failsWith(err, "ACCESS_REFUSED")
 		}
-		time.Sleep(time.Second) // of fake time
+		time.Sleep(time.Second) // of fake time, so that the repair is later than the errors
 		c.commit(meta.SetPermission{Permission: meta.Permission{User: "ann", VHost: "/", Read: "^jobs$"}})
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // of fake time, in which the change is recorded
 		c.settlesAt(c.findingsAs("failing_clients", func(f *adminv1.Finding) []string { return append(f.Changes, f.Vhost) }), "/")
 	})
 }

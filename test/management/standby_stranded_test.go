@@ -40,7 +40,7 @@ func TestQoS2ForRemovedNodeIsHandedBack(t *testing.T) {
 		b.awaitCopy()
 
 		lost.Kill()
-		time.Sleep(20 * time.Second)
+		time.Sleep(20 * time.Second) // of fake time, in which the others notice and elect new leaders
 		a.sendExactlyOnce("2", "3")
 		b.awaitParked(2)
 		a.ok(a.admin.RemoveNode(a.ctx, &adminv1.RemoveNodeRequest{Node: lost.Name, Force: true}))

@@ -115,7 +115,7 @@ func TestMadeUpExchangesLeaveRoomForOtherLosses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := inMemory()
 		for range 2 {
-			time.Sleep(entrySpan)
+			time.Sleep(entrySpan) // of fake time, which closes the open entries
 			for i := range maxEntries {
 				from := sourceAt("/", fmt.Sprint(i))
 				from.Reason = PublishFailed

@@ -63,7 +63,8 @@ func (s *Speller) NearestExchange(e *Entry) (best string) {
 	}
 	least := len(e.Name)/2 + 1
 	for x := range s.State.ExchangesIn(e.VHost.Name) {
-		if s.work += len(e.Name)*len(x.Name) + candidateWork; s.work >= spellerWork {
+		s.work += len(e.Name)*len(x.Name) + candidateWork
+		if s.work >= spellerWork {
 			return ""
 		}
 		if d := spelling.Distance(e.Name, x.Name); d < least {
