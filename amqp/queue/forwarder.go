@@ -134,17 +134,28 @@ func (g *forwarder) busy() bool {
 	return g.inFlight.Load() > 0 || len(g.held) > 0
 }
 
-// openOrClose updates open from the state of the queue.
-func (g *forwarder) openOrClose() {
-	q := g.q
-	g.release()
-	wanted := q.may(operate) && len(g.held) == 0
-	if g.open.Load() == wanted {
+// closeIfStopped clears open if the queue has paused or ended, and waits for the publishers that have
+// found it set.
+func (g *forwarder) closeIfStopped() {
+	if g.open.Load() && !g.mayOpen() {
+		g.mu.Lock()
+		g.open.Store(false)
+		g.mu.Unlock()
+	}
+}
+
+// reopen sets open if nothing waits. It belongs at the end of a round, because until then
+// publications may have left the inbox without being forwarded.
+func (g *forwarder) reopen() {
+	if g.open.Load() || !g.mayOpen() {
 		return
 	}
 	g.mu.Lock()
-	if g.open.Store(wanted && q.in.empty()); g.open.Load() && q.deadLetters.drained == nil {
+	defer g.mu.Unlock()
+	g.open.Store(g.q.in.empty())
+	if g.open.Load() && g.q.deadLetters.drained == nil {
 		g.awaited.Store(false)
 	}
-	g.mu.Unlock()
 }
+
+func (g *forwarder) mayOpen() bool { return g.q.may(operate) && len(g.held) == 0 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -176,4 +177,63 @@ func TestForwarderWaitsAtAGap(t *testing.T) {
 			t.Errorf("%+v follows: %t", step.from, got)
 		}
 	}
+}
+
+// holdRunner makes the runner wait, behind what is in the inbox, until release is called.
+func holdRunner(q *Queue) (release func()) {
+	released := make(chan struct{})
+	q.post(&item{fn: func() { <-released }})
+	synctest.Wait()
+	return func() {
+		close(released)
+		synctest.Wait()
+	}
+}
+
+// TestForwarderStopsWithTheCall publishes after a call has returned, but before the end of its round.
+func TestForwarderStopsWithTheCall(t *testing.T) {
+	for name, call := range map[string]func(*Queue){
+		"stop":   func(q *Queue) { q.call(func() { q.stop(false) }) },
+		"delete": func(q *Queue) { _, _ = q.PrepareDelete(false, false) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &passer{}
+				q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Router: Router{Forward: s.pass}})
+				defer q.Stop()
+				beginRound := holdRunner(q)
+				var caller sync.WaitGroup
+				caller.Go(func() { call(q) })
+				synctest.Wait()
+				endRound := holdRunner(q)
+				beginRound()
+				caller.Wait()
+				publishNumber(q, 1)
+				endRound()
+				if got := s.numbers(); len(got) > 0 {
+					t.Errorf("%v was passed on", got)
+				}
+			})
+		})
+	}
+}
+
+// TestForwarderKeepsOrderAroundStatus publishes while an earlier message waits behind a call of Status.
+func TestForwarderKeepsOrderAroundStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, outdated := &passer{}, true
+		router := Router{Forward: s.pass, Outdated: func(func()) bool { return outdated }}
+		q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Router: router})
+		defer q.Stop()
+		beginRound := holdRunner(q)
+		go q.Status()
+		synctest.Wait()
+		endRound := holdRunner(q)
+		publishNumber(q, 1)
+		outdated = false
+		beginRound()
+		publishNumber(q, 2)
+		endRound()
+		equal(t, "passed on", s.numbers(), []uint64{1, 2})
+	})
 }

@@ -79,15 +79,23 @@ func (q *Queue) call(fn func()) { q.ask(false, fn) }
 // ask runs fn on the runner and waits for it. With waits, fn is parked while the queue is paused.
 func (q *Queue) ask(waits bool, fn func()) {
 	done := make(chan struct{})
-	q.post(&item{fn: func() { fn(); close(done) }, waits: waits})
+	q.post(&item{fn: func() { fn(); q.endCall(done) }, waits: waits})
 	<-done
 }
 
 // askInline is ask by postInline, for the calls that clients make all the time.
 func (q *Queue) askInline(waits bool, fn func()) {
 	done := make(chan struct{})
-	q.postInline(&item{fn: func() { fn(); close(done) }, waits: waits})
+	q.postInline(&item{fn: func() { fn(); q.endCall(done) }, waits: waits})
 	<-done
+}
+
+// endCall releases a caller. If the call has paused or ended the queue, nothing is forwarded afterwards.
+func (q *Queue) endCall(done chan<- struct{}) {
+	if q.forwarder != nil {
+		q.forwarder.closeIfStopped()
+	}
+	close(done)
 }
 
 // callIfAlive runs fn on the runner, even if the queue is paused. It returns false instead if the
@@ -157,6 +165,9 @@ func (q *Queue) round() bool {
 	}
 	q.handleAll(it)
 	q.afterBatch()
+	if q.forwarder != nil {
+		q.forwarder.reopen()
+	}
 	if invariant.Checking {
 		q.checkInvariants()
 	}
@@ -166,7 +177,8 @@ func (q *Queue) round() bool {
 // afterBatch does the work that is due once a round: expiry, deliveries, limits and writes.
 func (q *Queue) afterBatch() {
 	if q.forwarder != nil {
-		q.forwarder.openOrClose()
+		q.forwarder.release()
+		q.forwarder.closeIfStopped()
 	}
 	switch {
 	case q.may(expire), q.may(operate) && planted.On(planted.LiveCopy):
