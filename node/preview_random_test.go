@@ -292,6 +292,7 @@ func (w *previewWorld) check(c plannedChange) (outcome string) {
 	c.make()
 	w.tell(w.settle())
 	after, said := w.stock(), int(c.effects.Discarded)
+	w.tell("losses before:", before.losses, "\nand after:", after.losses)
 	lost := after.lost - before.lost
 	if copies := lost + after.held - before.held; copies < 0 {
 		w.t.Errorf("%d messages are gone without a record", -copies)
@@ -334,12 +335,14 @@ func (c *three) settle() (queues string) {
 type messageStock struct {
 	held, lost int
 	ready      map[string]bool // by message id
+	losses     []string
 }
 
 func (c *three) stock() messageStock {
 	s, admin, ctx := messageStock{ready: map[string]bool{}}, c.Nodes[0].Admin(), c.t.Context()
 	for _, l := range orPanic(admin.ListLosses(ctx, &adminv1.ListLossesRequest{})).Losses {
 		s.lost += int(l.Messages)
+		s.losses = append(s.losses, fmt.Sprintf("%s %s %d;", l.Name, l.Reason, l.Messages))
 	}
 	for _, q := range orPanic(admin.ListQueues(ctx, &adminv1.ListQueuesRequest{})).Queues {
 		s.held += int(q.MessagesReady + q.MessagesDlx)
