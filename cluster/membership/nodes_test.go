@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -154,6 +155,33 @@ func TestDown(t *testing.T) {
 			if down := slices.Contains(runs, meta.Owner{Node: "lost", Incarnation: 1}); down != c.want {
 				t.Errorf("%+v: down is %v", c, down)
 			}
+		}
+	})
+}
+
+// TestWaitAttachedMissesNoEnd ends this node's attach while WaitAttached waits for the lock.
+func TestWaitAttachedMissesNoEnd(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &Cluster{}
+		n := newNodes(c)
+		c.nodes = n
+		c.BeginAttach(1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		attached := make(chan bool)
+		n.change(func() bool {
+			go func() { attached <- c.WaitAttached(ctx, 1) }()
+			for range 1000 { // synctest.Wait does not return while a goroutine waits for a mutex
+				runtime.Gosched()
+			}
+			n.announcing.Lock()
+			defer n.announcing.Unlock()
+			delete(n.attaching, 1)
+			return true
+		})
+		if !<-attached {
+			t.Error("it has waited until its deadline")
 		}
 	})
 }

@@ -82,16 +82,16 @@ func (c *Cluster) EndAttach(index uint64) {
 func (c *Cluster) WaitAttached(ctx context.Context, index uint64) bool {
 	n := c.nodes
 	for {
-		n.announcing.Lock()
-		own := n.unsettled()
-		n.announcing.Unlock()
 		n.mu.Lock()
-		late := own != 0 && own <= index
+		late, moved := false, n.moved // before this node's own state is read, or an EndAttach could be missed
 		for _, o := range n.others {
 			late = late || o.up && (o.applied < index || o.unsettled != 0 && o.unsettled <= index)
 		}
-		moved := n.moved
 		n.mu.Unlock()
+		n.announcing.Lock()
+		own := n.unsettled()
+		n.announcing.Unlock()
+		late = late || own != 0 && own <= index
 		if !late {
 			return true
 		}
