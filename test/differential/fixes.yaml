@@ -85,4 +85,6 @@
         - '^stomp .*\.(x-)?bytes: - => "raw"$'
     - why: This release names a new quorum queue's leader only if the election has ended in time.
       random: true
-      matches: ['^amqp10 PUT /queues/\S+ as guest response\.value0\.leader: ("\*" => -|- => "\*")$']
+      matches:
+        - '^amqp10 PUT /queues/\S+ as guest response\.value0\.leader: ("\*" => -|- => "\*")$'
+        - '^event queue\.created \S+-(quorum|stream)\d+ response\.Headers\.node: ("\w{32}" => ""|"" => "\w{32}")$'
