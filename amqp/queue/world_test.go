@@ -516,14 +516,18 @@ func (w *world) reopen(clean bool) {
 		}
 		_, records, err := block.ParseStored(w.log.blocks[d])
 		for i := range d.Count {
-			m := w.byOff[d.Base+uint64(i)]
+			m, gone := w.byOff[d.Base+uint64(i)], bitset(r.Gone[d.Base]).has(i)
 			if err == nil {
 				var rc block.Record
 				n, _ := block.Parse(records, nil, &rc)
-				m = w.msgs[binary.BigEndian.Uint64(rc.Body)-1]
+				if !block.IsBlank(records) {
+					m = w.msgs[binary.BigEndian.Uint64(rc.Body)-1]
+				} else if !gone { // a move stores blanks for settled messages
+					w.t.Fatalf("offset %d is a blank, but not settled", d.Base+uint64(i))
+				}
 				records = records[n:]
 			}
-			if bitset(r.Gone[d.Base]).has(i) {
+			if gone {
 				continue
 			}
 			live[m.id] = true
