@@ -2,6 +2,7 @@ package contract
 
 import (
 	"errors"
+	"io"
 	"testing"
 	"time"
 )
@@ -70,6 +71,17 @@ func (s *sample) vanishAtStall(first Exit) {
 	s.strike(Stall, "own", 10)
 }
 
+// sendAway repeats a message after its consumer was disconnected during a stall from that second on.
+// The queue has gone on storing messages meanwhile.
+func (s *sample) sendAway(second time.Duration) {
+	s.repeat(true)
+	next := &Connection{Span: Span{0, Never}, Node: "other", Prefetch: 1}
+	s.Deliveries[2].By, s.consumer.To, s.consumer.Err = next, at(18).From, io.EOF
+	s.Publishes = append(s.Publishes, &Publish{at(12), Message{ID: "c", Key: "k"}, next, 0, Confirmed})
+	s.Deliveries = append(s.Deliveries, &Delivery{Span: at(31), ID: "c", By: next, Outcome: Acked})
+	s.Incidents = []*Incident{{Span: Span{at(second).From, at(20).From}, Effect: Stall, Nodes: []string{"own"}}}
+}
+
 func seconds(n time.Duration) []time.Duration { return []time.Duration{at(n).To} }
 
 func (s *sample) killAt(second time.Duration) {
@@ -115,6 +127,8 @@ func TestRules(t *testing.T) {
 		{"unmarked after a kill", "repeat", Traits{Type: Quorum}, func(s *sample) { s.repeat(false); s.killAt(12) }},
 		{"ack lost with its node", "", Traits{Type: Quorum}, func(s *sample) { s.repeat(true); s.strike(Crash, "own", 11) }},
 		{"ack lost with another node", "again", Traits{Type: Quorum}, func(s *sample) { s.repeat(true); s.strike(Crash, "other", 11) }},
+		{"ack unread by a stalled node", "", Traits{Type: Quorum}, func(s *sample) { s.sendAway(10) }},
+		{"ack lost before a stall", "again", Traits{Type: Quorum}, func(s *sample) { s.sendAway(14) }},
 		{"ack held for a leader, and lost", "", Traits{Type: Quorum}, func(s *sample) {
 			s.repeat(true)
 			s.strike(Crash, "other", 11)

@@ -359,6 +359,8 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 	case d.By.To <= held+c.clockError() && (c.RealTime || d.To > by || d.Outcome == Open): // the consumer has left with it
 	case d.By.Err != nil && d.By.To <= read+c.clockError(): // or was sent away
 	case c.doubts(unfitNode, node).touch(unsafe) && (c.RealTime || d.By.To <= c.storedBy(held)+lateTime):
+	// A stall can leave a node behind. It then reads no settlements, until it sends its clients away.
+	case d.By.Err != nil && c.doubts(unfitNode, node).cover(Span{held, d.By.To}):
 	case c.outlived(d, by), c.doubts(lostDisk, node).touch(Span{d.From, by}), c.doubts(lostSettlement, node).touch(unsafe):
 	default:
 		return false
