@@ -3,9 +3,9 @@
 # sends messages of 1 KiB, which are synced before the confirm. There is no consumer, because one
 # would spare brokerd and ActiveMQ the sync. Prints the medians in messages confirmed a second.
 #
-#   test/compare/baselines.sh [-w] [RUNS [SECONDS]]     default: 3 runs of 10 seconds
+#   test/compare/baselines.sh [RUNS [SECONDS]]     default: 3 runs of 10 seconds
 #
-# -w replaces the table in docs/performance.md. BROKERS names those to run. The first WARMUP (5)
+# BROKERS names those to run. The first WARMUP (5)
 # seconds of a run in Java do not count, and such a broker first gets a run that is three times as
 # long. BIN is a directory with brokerd and brokerctl, which are otherwise built. It needs Maven and
 # Debian's activemq.
@@ -84,4 +84,4 @@ table() {
 	heading "confirms a second" "one outstanding" "100 outstanding"
 	for broker in $brokers; do cells "${titles[$broker]}" "$(spread 1 "$broker")" "$(spread 100 "$broker")"; done
 }
-publish baselines
+table

@@ -3,11 +3,9 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # the scripts and common.sh use and set the variables
 . test/compare/figures.sh
 
-arguments=("$@") mode=
-[[ ${1:-} != -w ]] || { mode=$1 && shift; }
 runs=${1:-3} seconds=${2:-10} warmup=${WARMUP:-5} commit=$(git rev-parse --short HEAD)
 [[ $runs:$seconds:$warmup =~ ^[1-9][0-9]*:[1-9][0-9]*:[1-9][0-9]*$ ]] ||
-	{ echo "usage: [WARMUP=SECONDS] $0 [-w] [RUNS [SECONDS]]" >&2 && exit 64; }
+	{ echo "usage: [WARMUP=SECONDS] $0 [RUNS [SECONDS]]" >&2 && exit 64; }
 
 # fetch_jars NAME: writes the class path of the folder's pom.xml to $work/NAME.jars.
 fetch_jars() {
@@ -33,17 +31,11 @@ measure_both() {
 	done
 }
 
-# publish MARK: prints the script's table, and with -w puts it into the manual.
-publish() {
-	table
-	[[ $mode != -w ]] || table | fill docs/performance.md "$1" end
-}
-
 if [[ -z ${PREPARED:-} ]]; then
 	build
 	prepare
 	((EUID == 0)) || as_root=--map-root-user
-	PREPARED=$work unshare --net ${as_root:+"$as_root"} "test/compare/${0##*/}" "${arguments[@]}"
+	PREPARED=$work unshare --net ${as_root:+"$as_root"} "test/compare/${0##*/}" "$@"
 	exit
 fi
 ln -s "$PREPARED"/* "$work"

@@ -2,9 +2,9 @@
 # Runs RabbitMQ's load generator PerfTest on one node of brokerd, and then on one of RabbitMQ. Prints
 # the medians of its lines for each second: messages received, and the p99 of their latency.
 #
-#   test/compare/perftest.sh [-w] [RUNS [SECONDS]]     default: 3 runs of 10 seconds
+#   test/compare/perftest.sh [RUNS [SECONDS]]     default: 3 runs of 10 seconds
 #
-# -w replaces the table in docs/performance.md. The first WARMUP (5) seconds of a run do not count.
+# The first WARMUP (5) seconds of a run do not count.
 # BIN is a directory with brokerd and brokerctl, which are otherwise built. It needs Maven.
 . "$(dirname "$0")/common.sh"
 prepare() {
@@ -47,4 +47,4 @@ table() {
 		cells "\`-u q ${loads[i]}\`" "$(spread "$i" brokerd)" "$(spread "$i" RabbitMQ)" "$(faster "$i")" "$(pair "$i" p99 1000)"
 	done
 }
-publish perftest
+table

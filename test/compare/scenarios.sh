@@ -8,7 +8,7 @@
 #
 # A row is SCENARIO, SCENARIO:quorum (quorum queues), SCENARIO:cluster (quorum queues on three nodes) or SCENARIO:tls (that with TLS for clients and
 # between nodes). The services and churn always have three nodes, and clients on each. The rows "criteria" and "scale" run the scripts of those names.
-# Groups begin with @, and are listed below.
+# Groups begin with @, and are listed below. The column "dd" is the rate at which dd writes the bodies, with one synced write for all unconfirmed messages.
 #
 # WORK (20ms) is how long the consumers of the services work on a message; with 0 they acknowledge at once.
 # LONG (300) is the length of the one run of services-lag, in seconds. QUEUES are the arguments of scale.sh. PEERS names the further brokers.

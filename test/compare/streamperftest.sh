@@ -2,7 +2,7 @@
 # Runs RabbitMQ's Stream PerfTest on one node of brokerd, and then on one of RabbitMQ. Prints the
 # medians of its lines for each second: messages consumed.
 #
-#   JAR=/path/to/stream-perf-test.jar test/compare/streamperftest.sh [-w] [RUNS [SECONDS]]
+#   JAR=/path/to/stream-perf-test.jar test/compare/streamperftest.sh [RUNS [SECONDS]]
 #
 # The tool's makers publish the jar among their GitHub releases. The arguments, WARMUP and
 # BIN are those of perftest.sh.
@@ -35,4 +35,4 @@ table() {
 		cells "\`${loads[i]}\`" "$(spread "$i" brokerd)" "$(spread "$i" RabbitMQ)" "$(faster "$i")"
 	done
 }
-publish streamperftest
+table
