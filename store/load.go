@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/internal/procs"
 )
 
 // Load reads the records of a stored block. The caller owns the result.
@@ -161,7 +162,9 @@ func (s *Store) appendValue(buf []byte, item *badger.Item) ([]byte, error) {
 		return nil, errNoValue
 	}
 	err := diskread.Mapped(f.file.Name(), func() error {
-		e, sound, _ := parseLogEntry((*f.data)[p.from:p.to])
+		entry := (*f.data)[p.from:p.to]
+		procs.Prefault(entry, false)
+		e, sound, _ := parseLogEntry(entry)
 		if !sound {
 			return errNoValue
 		}

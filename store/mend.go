@@ -12,6 +12,7 @@ import (
 	"unsafe"
 
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/procs"
 )
 
 // Failing disks
@@ -47,7 +48,9 @@ func (m *mapping) touch(from, to int64) (err error) {
 			err = fmt.Errorf("%w of %s", errUnwritable, m.name)
 		}
 	}()
-	for at := from / pageSize * pageSize; at < min(to, int64(len(m.data))); at += pageSize {
+	to = min(to, int64(len(m.data)))
+	procs.Prefault(m.data[min(from, to):to], true)
+	for at := from / pageSize * pageSize; at < to; at += pageSize {
 		atomic.AddUint32((*uint32)(unsafe.Pointer(&m.data[at])), 0)
 	}
 	return nil

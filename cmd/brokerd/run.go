@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/procs"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/config/rabbit"
@@ -84,6 +85,7 @@ func run(flags *pflag.FlagSet) error {
 	// The node is started beside the loop, so that signals work during a long recovery too.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	go procs.Govern(ctx.Done())
 	p.start(ctx, func(ctx context.Context) (*node.Node, error) { return node.Start(ctx, cfg, p.log) })
 	return p.loop(ctx, signals, cancel)
 }
