@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/store/volume"
@@ -75,7 +76,8 @@ func (n *Node) watchSpace() {
 			}
 			n.broker.Cluster().SetTightDisk(tight)
 		}
-		if !tasks.SleepUnless(n.stopWatch, time.Duration(min(max((free-limit)/fillRate, 20), 1000))*time.Millisecond) {
+		pause := time.Duration(min(max((free-limit)/fillRate, 20), 1000)) * time.Millisecond
+		if !tasks.SleepUnless(n.stopWatch, min(pause, clock.UntilTick(time.Second))) {
 			return
 		}
 	}

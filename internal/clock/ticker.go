@@ -6,26 +6,36 @@ import "time"
 // An idle node then wakes once for all its periodic checks; waking costs more than the checks do. A
 // Ticker belongs to one goroutine.
 type Ticker struct {
-	ticker *time.Ticker
+	timer  *time.Timer
 	period time.Duration
-	first  time.Time // time of the first tick; zero once it has passed
+	due    time.Time // of the tick that timer is set for
 }
 
 // NewTicker returns a Ticker. Its first tick comes within a period.
 func NewTicker(period time.Duration) *Ticker {
-	now := time.Now()
-	wait := period - time.Duration(now.UnixNano())%period
-	return &Ticker{ticker: time.NewTicker(wait), period: period, first: now.Add(wait)}
+	wait := UntilTick(period)
+	return &Ticker{due: time.Now().Add(wait), timer: time.NewTimer(wait), period: period}
 }
 
-// C returns the tick channel. Call it again for every tick.
+// UntilTick returns the time until Tickers of that period tick.
+func UntilTick(period time.Duration) time.Duration {
+	return period - time.Duration(time.Now().UnixNano())%period
+}
+
+// C returns the tick channel. Call it again for every tick. A late caller gets one tick at once.
 func (t *Ticker) C() <-chan time.Time {
-	if !t.first.IsZero() && !time.Now().Before(t.first) {
-		t.first = time.Time{}
-		t.ticker.Reset(t.period)
+	late := time.Since(t.due)
+	if late < 0 {
+		return t.timer.C
 	}
-	return t.ticker.C
+	missed := late.Truncate(t.period)
+	if received := !t.timer.Stop(); received {
+		missed = max(missed, t.period)
+	}
+	t.due = t.due.Add(missed)
+	t.timer.Reset(time.Until(t.due))
+	return t.timer.C
 }
 
 // Stop ends the ticks. C must not be called afterwards.
-func (t *Ticker) Stop() { t.ticker.Stop() }
+func (t *Ticker) Stop() { t.timer.Stop() }

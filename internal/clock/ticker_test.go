@@ -24,3 +24,18 @@ func TestTickersAreInStep(t *testing.T) {
 		})
 	}
 }
+
+func TestWorkDoesNotShiftTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, tick := time.Now(), NewTicker(time.Second)
+		defer tick.Stop()
+		for _, step := range []struct{ work, next time.Duration }{{0, 1000}, {3, 2000}, {2500, 4500}, {0, 5000}, {1000, 6000}, {0, 7000}} {
+			time.Sleep(step.work * time.Millisecond) // on the clock of synctest
+			tick.C()                                 // a select that another case wins
+			<-tick.C()
+			if got, want := time.Since(began), step.next*time.Millisecond; got != want {
+				t.Fatalf("tick at %v, want %v", got, want)
+			}
+		}
+	})
+}
