@@ -76,6 +76,8 @@ type appendPipeline struct {
 
 	mu        sync.Mutex
 	inFlight  []*appendCall // oldest first
+	told      position      // by the last request
+	toldAt    time.Time
 	roundTrip time.Duration // moving average
 	err       error         // why the pipeline has ended
 }
@@ -91,8 +93,12 @@ func newAppendPipeline(c net.Conn, window int) *appendPipeline {
 	return p
 }
 
-// AppendEntries implements raft.AppendPipeline. It returns when there is room for another request.
+// AppendEntries implements raft.AppendPipeline. It returns when there is room for another request. It
+// drops a request without news, and then returns no future: Raft uses only those of Consumer.
 func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.repeats(m) {
+		return nil, nil
+	}
 	call := &appendCall{request: m, response: response, start: time.Now(), done: make(chan struct{})}
 	p.mu.Lock()
 	err := p.err
@@ -115,6 +121,25 @@ func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *r
 		<-oldest.done
 	}
 	return call, nil
+}
+
+// position is what a request tells a follower about the leader's log.
+type position struct{ term, last, committed uint64 }
+
+// repeatEvery is how often an idle leader repeats its position. Heartbeats have another connection.
+const repeatEvery = 3 * time.Second
+
+// repeats reports whether the follower has lately accepted all that m says. Otherwise it notes m as sent.
+func (p *appendPipeline) repeats(m *raft.AppendEntriesRequest) bool {
+	at := position{m.Term, m.PrevLogEntry + uint64(len(m.Entries)), m.LeaderCommitIndex}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	accepted := p.err == nil && len(p.inFlight) == 0
+	if len(m.Entries) == 0 && accepted && at == p.told && time.Since(p.toldAt) < repeatEvery {
+		return true
+	}
+	p.told, p.toldAt = at, time.Now()
+	return false
 }
 
 // written starts the timeout of call if it is next. It returns the call to wait for, if any.

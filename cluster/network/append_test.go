@@ -147,3 +147,36 @@ func TestCodecKnowsAllFields(t *testing.T) {
 		}
 	}
 }
+
+func TestIdlePipelineSendsOnlyNews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own, other := net.Pipe()
+		go serveAhead(t.Context(), other, func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil) })
+		p := newAppendPipeline(own, maxAhead)
+		defer p.Close()
+		send := func(committed uint64) error {
+			m := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 9, PrevLogTerm: 1, LeaderCommitIndex: committed}
+			_, err := p.AppendEntries(m, new(raft.AppendEntriesResponse))
+			synctest.Wait()
+			return err
+		}
+		for i, step := range []struct {
+			pause     time.Duration
+			committed uint64
+			sent      bool
+		}{{0, 8, true}, {time.Second, 8, false}, {0, 9, true}, {repeatEvery - 1, 9, false}, {1, 9, true}} {
+			time.Sleep(step.pause) // on the clock of synctest
+			testmust.Succeed(t, send(step.committed))
+			if sent := len(p.answers) > 0; sent != step.sent {
+				t.Fatalf("request %d: sent %v, want %v", i, sent, step.sent)
+			} else if sent {
+				<-p.answers
+			}
+		}
+		testmust.Succeed(t, other.Close())
+		synctest.Wait()
+		if send(9) == nil {
+			t.Error("Raft does not learn that the follower has gone")
+		}
+	})
+}

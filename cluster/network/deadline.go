@@ -32,11 +32,12 @@ type inbound struct {
 // Read fails when the sender is silent, or a request has stalled. It counts steps instead of
 // reading the clock, so that a pause of this process does not count against the sender.
 func (c *inbound) Read(b []byte) (int, error) {
-	step := idleStep
-	if c.pending.Load() {
-		step = stallStep
-	}
-	for waited := step; c.err == nil; waited += step {
+	for waited := time.Duration(0); c.err == nil; {
+		step := idleStep
+		if c.pending.Load() { // another goroutine may answer meanwhile; see serveAhead
+			step = stallStep
+		}
+		waited += step
 		n, err := readBy(c.Conn, b, time.Now().Add(step))
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			c.pending.Store(true)

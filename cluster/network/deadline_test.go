@@ -87,3 +87,20 @@ func TestSnapshotOfHungLeaderFails(t *testing.T) {
 		}
 	})
 }
+
+func TestAnsweredConnectionIsNotPolled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		polls := 0
+		c := &inbound{Conn: near, silent: func() bool {
+			polls++
+			return false
+		}}
+		c.pending.Store(true)
+		time.AfterFunc(time.Millisecond, func() { _, _ = c.Write([]byte{1}) }) // fails at the close
+		time.AfterFunc(idleStep/2, func() { _ = far.Close() })
+		if _, err := c.Read(make([]byte, 1)); err == nil || polls > 1 {
+			t.Errorf("%d polls, then %v", polls, err)
+		}
+	})
+}

@@ -214,7 +214,7 @@ func (n *Network) receiveBeats(ctx context.Context, w *watched, c *conn) error {
 	beating, stop := context.WithCancel(ctx)
 	defer stop()
 	gauging.Go(func() { n.gauge(beating, w) })
-	lines := bufio.NewScanner(beatReader{c, timeout})
+	lines := bufio.NewScanner(beatReader{direct(c), timeout})
 	lines.Buffer(nil, maxReport)
 	for lines.Scan() {
 		if len(lines.Bytes()) == 0 {
@@ -265,15 +265,16 @@ func (n *Network) sendBeats(c *conn) {
 	}
 	tick := clock.NewTicker(min(max(time.Duration(period), minBeatPeriod), time.Minute))
 	defer tick.Stop()
+	out := direct(c)
 	for sent := report(nil); err == nil; {
 		changed := n.Changed()
 		if r := n.detector.report(); sent == nil || !maps.Equal(r, sent) {
-			sent, err = r, json.NewEncoder(c).Encode(r)
+			sent, err = r, json.NewEncoder(out).Encode(r)
 			continue
 		}
 		select {
 		case <-tick.C():
-			_, err = io.WriteString(c, "\n")
+			_, err = io.WriteString(out, "\n")
 		case <-changed:
 		case <-n.life.Done():
 			return

@@ -20,7 +20,11 @@ func direct(c *conn) net.Conn {
 	return c
 }
 
-func (c directConn) Read(b []byte) (int, error) { return c.socket.Read(b) }
+func (c directConn) Read(b []byte) (int, error) {
+	n, err := c.socket.Read(b)
+	c.read.Add(uint64(n))
+	return n, err
+}
 
 func (c directConn) Write(b []byte) (int, error) {
 	c.NoteWrite(len(b))

@@ -40,7 +40,7 @@
 // ([Network.Choked]).
 //
 // Reading a Raft request fails when its sender is silent, or after 10 s without progress. A hung
-// gRPC connection is detected within about 6 s by a ping every second, and reconnects
+// gRPC connection is detected within about 6 s by a ping every other second, and reconnects
 // automatically. On Linux the kernel also closes any connection whose data is unacknowledged for 5
 // s.
 //

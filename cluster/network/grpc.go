@@ -30,7 +30,7 @@ const (
 )
 
 const (
-	beatEvery   = time.Second // ping interval; doubled while other data arrives
+	beatEvery   = time.Second // ping interval; doubled while the node answers
 	beatsMissed = 4           // pings without any inbound byte before the link is closed
 	backoffMax  = time.Second
 )
@@ -102,7 +102,7 @@ func (doneHandshake) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo
 	if e.secure {
 		level = credentials.PrivacyAndIntegrity
 	}
-	return c, authInfo{credentials.CommonAuthInfo{SecurityLevel: level}, e.peer}, nil
+	return direct(e), authInfo{credentials.CommonAuthInfo{SecurityLevel: level}, e.peer}, nil
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
@@ -232,8 +232,8 @@ func (l *grpcLink) watch(ctx context.Context, every time.Duration) {
 		default:
 			continue
 		}
-		// other data has arrived
-		if c := l.conn.Load(); asked && c == last && c.read.Load() != read {
+		// The last ping was answered, or other data has arrived.
+		if c := l.conn.Load(); asked && c == last && (missed == 0 || c.read.Load() != read) {
 			read, missed, asked = c.read.Load(), 0, false
 			continue
 		}

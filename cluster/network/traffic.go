@@ -18,10 +18,9 @@ const (
 	// two such amounts must fit into a packet that every link carries.
 	burstBytes = 600
 	burstTime  = 250 * time.Millisecond
-	// ownTrafficLasts ensures that an echo follows the last write.
-	ownTrafficLasts = echoEvery + time.Second
-	// heardTrafficLasts bridges the time between another node's echoes, and one that is lost.
-	heardTrafficLasts = 2 * echoEvery
+	// trafficLasts ensures that an echo follows the last write or announcement. If that one stalls, its
+	// sender dials, which is traffic again.
+	trafficLasts = echoEvery + time.Second
 )
 
 // traffic knows whether any node of the cluster has traffic.
@@ -49,14 +48,14 @@ func (t *traffic) note(at *time.Time) {
 func (t *traffic) isOwn() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(t.own) < ownTrafficLasts
+	return time.Since(t.own) < trafficLasts
 }
 
 // idle returns nil while there is traffic, and otherwise a channel that is closed when some begins.
 func (t *traffic) idle() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if time.Since(t.own) < ownTrafficLasts || time.Since(t.heard) < heardTrafficLasts {
+	if time.Since(t.own) < trafficLasts || time.Since(t.heard) < trafficLasts {
 		return nil
 	}
 	return t.begun.Next()

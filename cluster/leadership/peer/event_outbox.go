@@ -344,6 +344,10 @@ func (w *eventWriter) take(m *peerv1.LinkResponse) bool {
 	m.Done, o.unawaited = append(m.Done, o.unawaited...), o.unawaited[:0]
 	a.Reset()
 	o.withheld = 0
+	if o.ticking {
+		o.ticking = false
+		o.late.Stop()
+	}
 	return true
 }
 
