@@ -30,7 +30,8 @@ func (g *Group) compact() {
 		}
 		kept := g.snapshots.kept.Load()
 		releases := g.release(&ages)
-		due := releases || g.releaseOld(&ages) || g.log.Bytes() >= 2*kept || g.log.Span() >= spanCut*g.opts.KeepLog/4
+		aged := g.releaseSpent(&ages) || g.releaseOld(&ages)
+		due := releases || aged || g.log.Bytes() >= 2*kept || g.log.Span() >= spanCut*g.opts.KeepLog/4
 		if !g.scrubber.resave.Swap(false) && (!due || g.waitsForRoom()) {
 			continue
 		}

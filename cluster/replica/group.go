@@ -83,6 +83,9 @@ type Options struct {
 	RecoveryWait time.Duration
 	// Absent is as in raftfence.Options.
 	Absent func(node string) bool
+	// Away reports whether a member is out of reach, and will need the log to catch up. It must not
+	// block. Nil means that this is not known.
+	Away func(node string) bool
 	// ScrubInterval is the pause between two passes that verify all blocks; 0 turns them off.
 	ScrubInterval time.Duration
 	// OnDamage is called when the member finds damage. OnReplaceable is called, repeatedly, while

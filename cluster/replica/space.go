@@ -2,15 +2,17 @@ package replica
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
 // A member retains applied entries so that lagging members need no transfer. It releases them early
-// in three cases, each member by itself and without a new entry:
+// in four cases, each member by itself and without a new entry:
 //
 //   - Its disk is short.
 //   - The group is at rest, and a transfer would be much smaller than what the log pins.
 //   - They are old, pin a file, and a transfer would be far smaller still.
+//   - No member is away, so all have had ample time to get them, and a transfer would be much smaller.
 //
 // Cutting the log copies its live blocks to the store, which takes space before it frees any. On a
 // short disk a member therefore copies only what is in the journal's oldest file, and only if that
@@ -23,6 +25,10 @@ const (
 	restTimeouts = 15
 	// oldTimeouts is how many Options.Timeout make an entry old. Most restarts take less.
 	oldTimeouts = 60
+	// spentTimeouts is how many Options.Timeout a running member has to get an entry.
+	spentTimeouts = 10
+	// spentShare is the fraction of Options.KeepLog that spent entries may pin, so that snapshots are rare.
+	spentShare = 32
 	// smallCopyShare is the fraction of Options.KeepLog that is worth copying for any file.
 	smallCopyShare = 16
 )
@@ -38,10 +44,12 @@ func (g *Group) short() bool {
 
 // logAges tells how old the entries of a log are. Only Group.compact uses it.
 type logAges struct {
-	recent []logEnd // of the last lagTimeouts, oldest first
-	aged   uint64   // the last entry that is older
-	end    logEnd   // the last entry, and since when the group may be at rest
-	aging  logEnd   // the next entry to become old
+	recent []logEnd  // of the last lagTimeouts, oldest first
+	aged   uint64    // the last entry that is older
+	end    logEnd    // the last entry, and since when the group may be at rest
+	aging  logEnd    // the next entry to become old
+	spent  logEnd    // the next entry to be spent
+	away   time.Time // when a member was last away
 }
 
 // logEnd is the last index of a log at some time.
@@ -85,13 +93,48 @@ func (g *Group) releaseOld(a *logAges) bool {
 	if g.opts.Streams || time.Since(a.aging.at) < oldTimeouts*g.opts.Timeout {
 		return false
 	}
-	old, span := a.aging.index, g.log.Span()
+	old := a.aging.index
 	a.aging = logEnd{a.end.index, time.Now()}
-	if span == 0 || old+1 < g.log.Before(math.MaxInt64, span-1) || smallCopyShare*g.member.liveBytes() > span {
+	return g.releaseUpTo(old, smallCopyShare)
+}
+
+// releaseSpent is releaseOld for a group whose members all run. An ordinary flow then goes round a few
+// small files, and fills no further ones with zeros.
+func (g *Group) releaseSpent(a *logAges) bool {
+	if g.opts.Away == nil || slices.ContainsFunc(g.opts.Peers(), g.opts.Away) {
+		a.away = time.Now()
+	}
+	if time.Since(a.spent.at) < spentTimeouts*g.opts.Timeout {
 		return false
 	}
-	g.released.Store(max(old, g.released.Load()))
+	spent, span := a.spent.index, g.log.Span()
+	a.spent = logEnd{a.end.index, time.Now()}
+	catchingUp := time.Since(a.away) < oldTimeouts*g.opts.Timeout
+	if catchingUp || span < g.opts.KeepLog/spentShare || smallCopyShare*g.member.indexBytes() > span {
+		return false
+	}
+	return g.releaseUpTo(spent, moveShare)
+}
+
+// releaseUpTo releases entries if that frees a file, and the log pins share times the size of a transfer.
+func (g *Group) releaseUpTo(last uint64, share int64) bool {
+	span := g.log.Span()
+	if span == 0 || last+1 < g.log.Before(math.MaxInt64, span-1) || share*g.member.liveBytes() > span {
+		return false
+	}
+	g.released.Store(max(last, g.released.Load()))
 	return true
+}
+
+// indexBytes estimates the size of a snapshot, without a visit to each block.
+func (m *member) indexBytes() (bytes int64) {
+	const perItem = 64
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, q := range m.state.queues {
+		bytes += q.stateBytes + perItem*int64(1+q.blocks.Len())
+	}
+	return bytes
 }
 
 // liveBytes returns the size of all blocks of quorum queues, without what the store would leave out

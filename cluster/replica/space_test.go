@@ -60,6 +60,29 @@ func TestGroupAtRestGivesSpaceBack(t *testing.T) {
 	})
 }
 
+func TestLogWaitsOnlyForMembersThatAreAway(t *testing.T) {
+	t.Parallel()
+	for _, away := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w := (&world{keep: 32 << 20, away: func(string) bool { return away }}).open(t, 1)
+			left := put(0, 1, 100)
+			w.do(left)
+			for i := range uint64(3 * spentTimeouts) {
+				op := put(1+i, 1, 150<<10)
+				w.do(op)
+				w.do(&block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
+				time.Sleep(time.Second)
+			}
+			for _, n := range w.nodes {
+				_, err := n.group.member.load(queueID, left.Desc)
+				if s := n.group.Standing(); err != nil || (s.Cut == 0) != away || s.Last-s.Cut < spentTimeouts {
+					t.Errorf("away %v: %s has cut %d of %d entries; %v", away, n.id, s.Cut, s.Last, err)
+				}
+			}
+		})
+	}
+}
+
 func TestTrickleKeepsNoOldFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

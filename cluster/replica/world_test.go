@@ -181,6 +181,7 @@ type node struct {
 // world is a group of three nodes. A test must run it on fake time, so that no election depends on
 // how busy the machine is.
 type world struct {
+	away          func(node string) bool
 	t             testing.TB
 	r             *rand.Rand
 	nodes         [3]*node
@@ -255,7 +256,7 @@ func (w *world) start(n *node) {
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
 		Streams: w.streams, Segments: n.segments, SegmentSize: testSegment, OnReopen: func(*Group) { n.unsynced.Store(true) },
 		PacksTransfers: func() bool { return !w.plainTransfers },
-		readPatience:   w.readPatience, Room: w.room, DiskAlarm: w.alarm.Load, Unsynced: &raftlag.Budget{Limit: testUnsynced},
+		readPatience:   w.readPatience, Room: w.room, Away: w.away, DiskAlarm: w.alarm.Load, Unsynced: &raftlag.Budget{Limit: testUnsynced},
 		Alone: n.takesOver, Sources: n.sources, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: leanNodeStore{n.store, w.lean}, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onLead != nil {

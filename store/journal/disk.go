@@ -143,7 +143,7 @@ func (d dir) fill(f *osFile, head []byte, size int64, path string) error {
 	if d.unwritten && allocate(f.f, size) {
 		at = size
 	}
-	for zeros := make([]byte, maxDirect); at < size; {
+	for zeros := make([]byte, min(maxDirect, max(size-at, 0))); at < size; {
 		n, err := f.WriteAt(zeros[:min(maxDirect-at%maxDirect, size-at)], at)
 		if err != nil {
 			return err

@@ -324,6 +324,12 @@ func (l *Log) Set(key, value []byte) error {
 	return l.j.submit(&job{kind: kindStates, log: l, states: list})
 }
 
+// SetSoon is Set without a sync of its own. The value joins the journal's next write, if there is one,
+// and Get returns it from then on.
+func (l *Log) SetSoon(key, value []byte) error {
+	return l.j.push(&job{kind: kindStates, log: l, states: []state{{string(key), slices.Clone(value)}}})
+}
+
 // Get implements raft.StableStore.
 func (l *Log) Get(key []byte) ([]byte, error) {
 	l.mu.RLock()

@@ -135,7 +135,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		Store: nodeStore{g.opts.Store, p.id}, Stored: g.storedOf(p.id),
 		Timeout: g.opts.Cluster.ElectionTimeout(), Streams: def.Streams,
 		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
-		Absent:   g.absent,
+		Absent: g.absent, Away: g.unreached,
 		OnDamage: g.noteDamage, SharesBodies: g.sharesBodies, PacksTransfers: g.packsTransfers,
 		Segments: g.segmentDisk(p.id), Room: g.storeRoom(), DiskAlarm: g.diskAlarm, Volume: g.opts.Volume,
 		KeepLog: g.opts.Machine.ShortLogs.Keep, SegmentSize: g.opts.Machine.ShortLogs.Segment,

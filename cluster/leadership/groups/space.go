@@ -51,3 +51,8 @@ func (g *Groups) shrinkJournal(j *journal.Journal) {
 		}
 	}
 }
+
+// unreached implements replica.Options.Away.
+func (g *Groups) unreached(node string) bool {
+	return node != g.node && !slices.Contains(g.opts.Cluster.Reached(), node)
+}
