@@ -101,22 +101,24 @@ func (l *activeLog) close() {
 }
 
 // follow advances to the end of the newest file. It is called after each transaction. An empty file
-// is one that the committer has made ahead.
-func (l *activeLog) follow() error {
-	for {
+// is one that the committer has made ahead. newest is Badger's latest map of such a file, or nil if
+// that is not known: without a new map there is no new file.
+func (l *activeLog) follow(newest *mapping) error {
+	for newest == nil || fileID(newest.name) != l.id {
 		info, err := os.Lstat(l.next)
-		if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
-			if l.coming > 0 {
-				l.advance()
-			}
-			l.coming = 0
-			return nil
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
+			break
 		}
 		if err != nil {
 			return err
 		}
 		l.begin(l.id + 1)
 	}
+	if l.coming > 0 {
+		l.advance()
+	}
+	l.coming = 0
+	return nil
 }
 
 // reserve allocates the disk space for a transaction of at most n bytes, and for the header that

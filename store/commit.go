@@ -18,12 +18,13 @@ import (
 
 // committer writes submitted ops, one group at a time. Its goroutine owns all fields.
 type committer struct {
-	s       *Store
-	held    holdback
-	pending opList
-	urgent  bool      // pending holds an op that is not lazy
-	since   time.Time // arrival of the oldest pending op
-	sync    *syncer
+	s        *Store
+	held     holdback
+	pending  opList
+	urgent   bool      // pending holds an op that is not lazy
+	since    time.Time // arrival of the oldest pending op
+	sync     *syncer
+	measured time.Time // when space last asked the file system
 
 	keyLog, valueLog *activeLog
 	replayed         bool // Open has replayed the value log
@@ -316,14 +317,24 @@ func (c *committer) complete(bytes int) {
 	}
 }
 
+// No disk writes ampleRoom within ampleTime, so commits need not measure that much room more often. If
+// another program allocates it all at once, the commit's own allocation fails (reserve.go).
+const ampleRoom, ampleTime = 4 << 30, 250 * time.Millisecond
+
 // space returns the number of bytes that puts may take, and an error when not even deletions can be
 // written. Puts leave the room that deleting, moving and compacting need.
 func (c *committer) space() (puts int64, full error) {
+	if room := c.s.stats.free.Load() - c.s.Floor(); room > ampleRoom && time.Since(c.measured) < ampleTime {
+		return room, nil
+	}
 	free, err := c.s.opt.Machine.FreeBytes(c.s.opt.Dir)
 	if err != nil {
 		return 0, fmt.Errorf("store: asking for free space: %w", err)
 	}
 	c.s.stats.free.Store(free)
+	if c.s.opt.Machine.Simulator == nil { // whose disk fills in no time, and refuses no allocation
+		c.measured = time.Now()
+	}
 	if free < c.s.opt.MinFree/4 {
 		return 0, fmt.Errorf("%w: %d bytes free, %d needed to delete anything", ErrNoSpace, free, c.s.opt.MinFree/4)
 	}

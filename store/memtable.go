@@ -124,7 +124,12 @@ func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
 	c.s.touchLog(c.valueLog)
 	c.s.touchLog(c.keyLog)
 	err := txn.CommitAt(ts, nil)
-	if err := c.persist(func() (int, error) { return 0, errors.Join(c.keyLog.follow(), c.valueLog.follow()) }); err != nil {
+	var keyMap, valueMap *mapping
+	if err == nil { // a failure may leave a new file without a map
+		keyMap, valueMap = c.s.maps.keys.Load(), c.s.maps.values.Load()
+	}
+	follow := func() (int, error) { return 0, errors.Join(c.keyLog.follow(keyMap), c.valueLog.follow(valueMap)) }
+	if err := c.persist(follow); err != nil {
 		return err
 	}
 	if err != nil {

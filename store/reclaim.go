@@ -46,6 +46,9 @@ const (
 	// diedPerTree is how many times the size of the tree a flow deletes between two paddings at least,
 	// because each rewrites the tree.
 	diedPerTree = 8
+	// restSteps is how many steps in a row must find nothing written and nothing to reclaim, before only
+	// every restSteps-th looks at the files.
+	restSteps = 5
 )
 
 // reclaim is the janitor's state for reclaiming space.
@@ -53,7 +56,9 @@ type reclaim struct {
 	s                *Store
 	stepped, flushed progress // at the last step, and at the last padding
 	padded           time.Time
-	stuck            int // steps with too much garbage, nothing to pad and no dead file
+	stuck            int    // steps with too much garbage, nothing to pad and no dead file
+	rested           int    // steps since the last write, while there is little garbage
+	version          uint64 // of the last transaction before them
 	mover            mover
 	unpinned         map[string]bool // files that unpin has emptied, until they are collected
 }
@@ -69,6 +74,15 @@ func (p progress) died(before progress) int64 {
 // step measures the disk use and reclaims space if needed.
 func (r *reclaim) step() error {
 	s := r.s
+	rested := r.rested + 1
+	if version := s.version.Load(); version != r.version {
+		r.version, rested = version, 0
+	}
+	if rested > restSteps && rested%restSteps != 0 {
+		r.rested = rested
+		return nil
+	}
+	r.rested = 0
 	used, err := s.diskUse()
 	if err != nil {
 		return err
@@ -95,7 +109,7 @@ func (r *reclaim) step() error {
 		limit = min(limit, s.opt.ValueFile)
 	}
 	if garbage <= limit {
-		r.stuck = 0
+		r.stuck, r.rested = 0, rested
 		return nil
 	}
 	// The padding and its table need space before they free any. The mover frees dead files without.
@@ -208,14 +222,14 @@ func (s *Store) countedDead() ([]string, error) { return s.counted(s.deadRatio()
 // first.
 func (s *Store) counted(share float64) (names []string, err error) {
 	files, err := numbered(s.values, ".vlog")
-	if err != nil {
+	if err != nil || len(files) < 2 {
 		return nil, err
 	}
 	counted, err := s.discards()
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range files[:max(0, len(files)-1)] {
+	for _, name := range files[:len(files)-1] {
 		fi, err := os.Stat(name)
 		if ignoreMissing(err) != nil {
 			return nil, err
