@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func withStaticShovel(c *config.Config) {
@@ -80,6 +81,7 @@ func TestRestoreWithAStaticShovelAndAnotherVersion(t *testing.T) {
 }
 
 func TestDoctorComparesVersions(t *testing.T) {
+	testwait.Long(t)
 	configured(t, func(*config.Config) {}, func(c *three, t *testing.T) {
 		orPanic(c.Add())
 		for want, version := range []string{"4.1.0", "4.3.0"} {

@@ -40,6 +40,7 @@ func damageFiles(t *testing.T, pattern string, from int64) {
 // TestDamageHasRemedy damages what a node has of classic queues. The log and the doctor say what is
 // lost, and the way out for a node in a cluster and for one that is alone.
 func TestDamageHasRemedy(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	cfg := testnode.Config(t.TempDir(), func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" })
 	open := func(to io.Writer) *Node {

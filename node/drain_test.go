@@ -160,6 +160,7 @@ func TestMoveKinds(t *testing.T) {
 // TestRebalanceAndDrain spreads queues over the nodes, and empties a node while a client of another
 // one goes on.
 func TestRebalanceAndDrain(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

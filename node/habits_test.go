@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // These tests count the syncs and bytes of everyday steps, on fake time.
@@ -36,6 +37,7 @@ func storeCost(c *testcluster.Cluster, n int, step func()) (syncs, bytes int64) 
 }
 
 func TestUnconfirmedMessagesShareWrites(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for nodes := 1; nodes <= 2; nodes++ {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {

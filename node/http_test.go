@@ -174,6 +174,7 @@ func TestDiskAlarmComesFirst(t *testing.T) {
 
 // TestTLSReload exchanges the files of a node that serves TLS to a client, which stays.
 func TestTLSReload(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	made := func(name string) *certs.Created {

@@ -52,6 +52,7 @@ func TestJoinGivenUp(t *testing.T) {
 // TestJoinTwice asks a node that has had a quorum queue to join a cluster while it does so already.
 // Both who ask get an answer.
 func TestJoinTwice(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -230,6 +230,7 @@ func (c *three) statuses() (lines []string) {
 }
 
 func TestAccidentsOfDurableQueuesAreUnexpected(t *testing.T) {
+	testwait.Long(t)
 	withSmallRecords(t, 2, func(c *three, t *testing.T) {
 		ch, plain := c.channel(t, 1), orPanic(c.dial(t, 0).Channel())
 		for _, kind := range []string{"classic", "quorum"} {

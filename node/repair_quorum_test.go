@@ -71,6 +71,7 @@ func TestScrubRepairsQuorumQueue(t *testing.T) {
 // Two of three members lose data. Nobody can prove that the third has everything, so an operator
 // decides.
 func TestDamagedMajorityWaitsForOperator(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t)

@@ -43,6 +43,7 @@ func finds(t *testing.T, n *testcluster.Node, check, text string) bool {
 }
 
 func TestSecondProcess(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	onThree(t, "a copy stays out", (*three).testCopyStaysOut)
 	onThree(t, "an empty namesake stays out", (*three).testNamesakeStaysOut)

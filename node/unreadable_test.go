@@ -76,6 +76,7 @@ func requireUnharmed(t *testing.T, n *testcluster.Node) {
 }
 
 func TestStartWaitsForUnreadableFiles(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)
@@ -119,6 +120,7 @@ func TestPassingReadErrorsLoseNothing(t *testing.T) {
 
 // A follower cannot read the entries that it is to apply. Raft would end the process over that.
 func TestFollowerOutlastsUnreadableLogs(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3, func(cfg *config.Config) { cfg.Machine.ShortLogs.Cache = 1 })

@@ -88,6 +88,7 @@ func TestLoneNodeNeedsItsMetadata(t *testing.T) {
 // TestEmptyVolume starts the founder with an empty directory. It is refused while it has a classic
 // queue or another address, and otherwise replaces its former self.
 func TestEmptyVolume(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t)

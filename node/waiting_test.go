@@ -10,6 +10,7 @@ import (
 )
 
 func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)
@@ -23,6 +24,7 @@ func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
 }
 
 func TestJoinWithNameThatOthersCannotResolve(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)

@@ -44,6 +44,7 @@ func mustLoad(t *testing.T, s *Store, ops ...*block.Op) {
 
 // Each read of a start fails in turn. The next start must find what it would have found anyway.
 func TestReadErrorAtAnyStepOfTheStart(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	closed := t.TempDir()
 	s := openAt(t, Options{Dir: closed})

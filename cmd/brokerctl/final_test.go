@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // tells takes command lines and what each must print on either stream, in turn.
@@ -20,6 +21,7 @@ func (n *testNode) tells(t *testing.T, pairs ...string) {
 }
 
 func TestRemovalsSayWhatTheyCost(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := newNode(t, "removals")
 	n.csv(t, "vhosts create shop")
@@ -68,6 +70,7 @@ func TestDeletionsHaveADryRun(t *testing.T) {
 }
 
 func TestTheEndOfADowngradeIsAnnounced(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	const (
 		policy  = "policies set p ^q$ --set queue-master-locator=min-masters"

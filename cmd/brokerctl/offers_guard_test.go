@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // sourceOffer is a call of package shell, with the methods that are chained to it.
@@ -182,6 +183,7 @@ func offerProblems(t *testing.T, tree fs.FS) (problems []string) {
 }
 
 func TestOffersAreBuiltAndTested(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for _, problem := range offerProblems(t, checkout()) {
 		t.Error(problem)

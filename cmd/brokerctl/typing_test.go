@@ -12,9 +12,11 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestTypedInput(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes, _ := startNodes(t, "typing")
 	n := nodes[0]

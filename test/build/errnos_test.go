@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var (
@@ -37,6 +39,7 @@ func compared(n ast.Node) []ast.Expr {
 }
 
 func TestErrorNumbersArePortable(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	exempt := regexp.MustCompile(`^test/|_(linux|unix)\.go$`)
 	eachSource(t, os.DirFS("../.."), parser.SkipObjectResolution, func(name string, file *ast.File) {

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // textReaders lists the functions that may look into the text of an error, each with its reason.
@@ -117,6 +119,7 @@ func readsErrorText(code ast.Node) bool {
 }
 
 func TestNoCodeDecidesByErrorTexts(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	unused := maps.Clone(textReaders)
 	eachSource(t, os.DirFS("../.."), parser.SkipObjectResolution, func(name string, file *ast.File) {

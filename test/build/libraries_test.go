@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestLibrariesAreAudited fails after an upgrade of a library whose private parts we use. Compare the new
@@ -35,6 +36,7 @@ func TestLibrariesAreAudited(t *testing.T) {
 // TestNoNewUseOfPrivateParts finds the product's files that link to a symbol, look up a field by its name,
 // or read the names on the stack.
 func TestNoNewUseOfPrivateParts(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	want := []string{
 		"internal/contain/contain.go", // it only prints the stack

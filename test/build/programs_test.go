@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // listPrograms returns what the test program of each package links. A package that Go compiles again
@@ -86,6 +88,7 @@ func TestFewProgramsLinkTheNode(t *testing.T) {
 // If a package has internal tests, Go compiles again all that its external tests import and that
 // imports the package.
 func TestNothingIsCompiledAgainForOthers(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	// These tests need both the internals of their package and a small package above it.
 	allowed := map[string]string{

@@ -228,6 +228,7 @@ func TestAbsentConsumerCountsAsUse(t *testing.T) {
 }
 
 func TestStalledNodeKeepsItsQueues(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		home, ch := o.confirming(o.far), o.confirming(o.near)
 		temporary := map[string]amqp.Table{"transient": nil, "auto-delete": nil, "expiring": {"x-expires": 20_000}}
@@ -265,6 +266,7 @@ func TestStalledNodeKeepsItsQueues(t *testing.T) {
 }
 
 func TestNodesThatStartInAnOutageWait(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		home := o.confirming(o.far)
 		must(home.QueueDeclare("transient", false, false, false, false, nil))

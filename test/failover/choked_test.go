@@ -104,6 +104,7 @@ func TestLeaderWithoutLargePacketsGivesWay(t *testing.T) {
 }
 
 func TestLinkWithoutLargePacketsIsRelayed(t *testing.T) {
+	testwait.Long(t)
 	withBusyLeader(t, func(t *testing.T, c *testcluster.Cluster, write func(time.Duration)) {
 		c.LoseLargeBetween(c.Nodes[0], c.Nodes[1])
 		write(15 * time.Second)

@@ -55,6 +55,7 @@ func (v *victim) restoreAt(c *testcluster.Cluster, n *testcluster.Node) {
 }
 
 func TestWipedNodeIsHealthyOnlyAsAVoter(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3)

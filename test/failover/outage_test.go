@@ -267,6 +267,7 @@ func TestShovelLeavesASilentNode(t *testing.T) {
 }
 
 func TestOutageEndsEarly(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		o.durable(o.far, "far", "classic")
 		ch := o.confirming(o.near)

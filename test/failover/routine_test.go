@@ -71,6 +71,7 @@ func TestStoppingNodeTakesNoConsumers(t *testing.T) {
 }
 
 func TestCutOffNodeSendsIdleConsumersAway(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		for _, kind := range []string{"classic", "quorum", "stream"} {
 			o.durable(o.near, kind, kind)

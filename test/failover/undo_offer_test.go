@@ -36,6 +36,7 @@ func (v *victim) loss(reason string, messages uint64, note string) (found *admin
 }
 
 func TestALossOffersItsRestore(t *testing.T) {
+	testwait.Long(t)
 	withUndo(t, 3, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		v.n = c.Nodes[1]
 		v.settle(2, adminv1.AckMode_ACK_MODE_REJECT)

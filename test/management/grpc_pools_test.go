@@ -8,9 +8,12 @@ import (
 	"google.golang.org/grpc/codes"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestStreamsHaveSharesAndReserves(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	r := start(t)
 	openAll := func(conn *grpc.ClientConn) (n int) {

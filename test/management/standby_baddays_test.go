@@ -180,6 +180,7 @@ func TestRescueDisplacesAndRepeatsNothing(t *testing.T) {
 }
 
 func TestSwitchoverNeedsTheWayBack(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		b.proxies[0].Cut()
@@ -190,6 +191,7 @@ func TestSwitchoverNeedsTheWayBack(t *testing.T) {
 }
 
 func TestSwitchoverLeavesFullDisk(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		a.declare("c", "classic", nil)

@@ -49,6 +49,7 @@ func TestSwitchoverNeedsRoomOnAMajority(t *testing.T) {
 
 // The simulated metadata ignores a full disk, so a hanging one stands in for its failed writes.
 func TestStuckPrimaryNamesItsDisk(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		a.Nodes[0].FillDisk(10 << 20)

@@ -20,6 +20,7 @@ func (s *site) tryRescue() error {
 }
 
 func TestDetachedCopyReturnsItsMessages(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for name, forgets := range map[string]bool{"promoted": false, "promoted and detached": true} {
 		t.Run(name, func(t *testing.T) {

@@ -93,6 +93,7 @@ func (s *site) imported(when string, want bool) {
 }
 
 func TestDefinitionsFileRespectsTheRole(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 1, loading(t, 1)), startSite(t, 1, loading(t, 2))
 		b.put("orders", "own")
@@ -210,6 +211,7 @@ func TestFormerPrimaryReturnsWithAnotherFile(t *testing.T) {
 }
 
 func TestTransientExchangesFollow(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		from := testcluster.UpgradedFrom(t, meta.Release05)
 		a, b := startSource(t, 1, from), startSite(t, 1, from)

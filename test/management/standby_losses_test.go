@@ -78,6 +78,7 @@ func rolledBackPair(t *testing.T) (a, b *site, later string) {
 }
 
 func TestSnapshotOfPrimaryIsHandedBack(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b, _ := rolledBackPair(t)
 		a.awaitKept(4)
@@ -189,6 +190,7 @@ func TestOtherEndsOfARollback(t *testing.T) {
 }
 
 func TestLostStoreIsKeptWhileCopyingGoesOn(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		a.declare("c", "classic", amqp.Table{"x-max-length": 2})

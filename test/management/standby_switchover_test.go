@@ -50,6 +50,7 @@ func (s *site) consumeAt(n *testcluster.Node, queue string) (*amqp.Channel, <-ch
 }
 
 func TestCutDemotionNamesItsRemedy(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		done := b.beginSwitchover(a, meta.Standby)

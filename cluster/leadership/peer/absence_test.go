@@ -33,6 +33,7 @@ func loseConsumer(t *testing.T, c *patientCluster, edit func(*sink)) (*queue.Que
 
 // Release 0.5.0 sends no claim if it has nothing to claim.
 func TestReturnWithoutAClaim(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	cluster := new(patientCluster)
 	q, u, before := loseConsumer(t, cluster, func(s *sink) { s.Exclusive = true })
