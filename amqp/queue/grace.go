@@ -16,6 +16,8 @@ import (
 type grace struct {
 	// balance sums by how much acknowledgements were early or late. Writes wait while it is positive.
 	balance time.Duration
+	helped  bool  // a wait has ended in time since balance became positive
+	futile  uint8 // how often in a row the waiting has stopped without that, up to maxFutile
 	timing  bool
 	large   bool   // the timed message has a large body
 	offset  uint64 // of the timed message
@@ -34,6 +36,8 @@ const (
 	// graceCommits is how many commit times a write waits, within minGrace and maxGrace.
 	graceCommits       = 12
 	minGrace, maxGrace = 4 * time.Millisecond, 25 * time.Millisecond
+	// maxFutile bounds the debt at 128 periods, which some thousand prompt acknowledgements repay.
+	maxFutile = 3
 )
 
 func gracePeriod(commit time.Duration) time.Duration {
@@ -57,19 +61,34 @@ func (g *grace) arrived(offset uint64, large bool, now int64, commit time.Durati
 
 // settled ends the timing. A missed period costs double and debts are repaid slowly, so that a
 // consumer that acknowledges only after the next message stalls its publisher rarely.
+//
+// An application that acknowledges only after its confirm looks prompt whenever writes do not wait,
+// and misses every period when they do. So each such attempt makes the debt four times as large.
 func (g *grace) settled(now int64, commit time.Duration) {
 	took, period := time.Duration(now-g.since), gracePeriod(commit)
 	gain := min(promptCommits*commit, commit+maxPromptLoss) - took
 	if g.large {
 		gain = largeCommits*commit - took
 	}
-	if took >= period {
+	waited, missed := g.balance > 0, took >= period
+	if missed {
 		gain = -2 * period
 	} else if g.balance < 0 && gain > 0 {
 		gain /= 4
 	}
-	g.timing, g.balance = false, min(max(g.balance+gain, -2*period), 4*period)
+	switch {
+	case !waited:
+		g.helped = false
+	case !missed:
+		g.helped, g.futile = true, 0
+	case !g.helped:
+		g.futile = min(g.futile+1, maxFutile)
+		gain = -g.maxDebt(period)
+	}
+	g.timing, g.balance = false, min(max(g.balance+gain, -g.maxDebt(period)), 4*period)
 }
+
+func (g *grace) maxDebt(period time.Duration) time.Duration { return (2 * period) << (2 * g.futile) }
 
 // due returns block.Op.Due for the new segment s.
 func (lw *logWriter) due(s *segment) int64 {

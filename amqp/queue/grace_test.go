@@ -58,6 +58,40 @@ func TestGraceRarelyStallsAPublisher(t *testing.T) {
 	}
 }
 
+// One thread publishes, awaits the confirm, and then acknowledges the oldest message.
+func TestGraceBacksOffIfAcknowledgementsFollowConfirms(t *testing.T) {
+	t.Parallel()
+	const commit, messages = 3 * time.Millisecond, 10_000
+	for _, c := range []struct {
+		large   bool
+		backlog uint64
+	}{{false, 0}, {true, 0}, {true, 1}, {true, 2}} {
+		var g grace
+		var now int64
+		stalls := 0
+		for i := range uint64(messages) {
+			if due := g.arrived(i, c.large, now, commit); due != 0 {
+				now = due
+				stalls++
+			}
+			now += int64(commit)
+			if g.timing && g.offset+c.backlog == i {
+				g.settled(now, commit)
+			}
+		}
+		if stalls > messages/500 {
+			t.Errorf("%+v: %d of %d writes have waited in vain", c, stalls, messages)
+		}
+		for i := range uint64(messages / 3) {
+			g.arrived(messages+i, c.large, now, commit)
+			g.settled(now, commit)
+		}
+		if g.arrived(2*messages, c.large, now, commit) == 0 {
+			t.Errorf("%+v: writes do not wait for a consumer that has become prompt", c)
+		}
+	}
+}
+
 func TestSlowDiskGrantsNoLongerWait(t *testing.T) {
 	t.Parallel()
 	const commit = 12 * time.Millisecond
