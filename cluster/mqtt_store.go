@@ -75,6 +75,8 @@ type mqttStores struct{ mqtt *MQTT }
 
 func (s mqttStores) Spawn(task func()) bool { return s.mqtt.tasks.Spawn(task) }
 
+func (s mqttStores) KnowChanges() bool { return s.mqtt.cluster.State().Knows(meta.FeatureMQTTChanges) }
+
 func (s mqttStores) Find(vhost string) queue.Handle {
 	if q := s.mqtt.cluster.State().AnyQueue(vhost, meta.MQTTStore); q != nil {
 		return s.mqtt.engines.handle(q)

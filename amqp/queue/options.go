@@ -52,7 +52,7 @@ type Options struct {
 	// Delays makes the queue hold each message until its deadline and then pass it to the Router,
 	// in order of deadline and then of arrival. Such a queue has no priorities.
 	Delays bool
-	// Service, if set, answers QueryService.
+	// Service, if set, answers QueryService and QueryChange.
 	Service Service
 	// Settings are the initial settings. The zero value means NoSettings.
 	Settings Settings

@@ -41,6 +41,8 @@ const (
 	QueryRecount QueryKind = 20
 	// QueryReplace reserves or removes waiting messages (replace.go): Request -> Response.
 	QueryReplace QueryKind = 21
+	// QueryChange is QueryService for the changes of an MQTT store: Request -> Response.
+	QueryChange QueryKind = 22
 )
 
 // Query is the argument of Querier.Query.
@@ -83,7 +85,7 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 		return a, nil
 	case QueryAnnotate:
 		return q.annotator.query(r)
-	case QueryService, QueryHeld:
+	case QueryService, QueryChange, QueryHeld:
 		return q.queryCommitted(r)
 	case QueryRecount:
 		return q.queryRecount(r.Request.(*enginev1.RecountRequest))

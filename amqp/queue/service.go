@@ -5,8 +5,8 @@ import "slices"
 // Service keeps data of its own as states in the log of a replicated queue, under names below
 // block.ServiceStates. The runner calls its methods, which must not block.
 type Service interface {
-	// Serve handles a QueryService. The caller receives the response once all that was submitted
-	// to the log is committed. The types of request and response are registered with package gob.
+	// Serve handles a QueryService, whose types are registered with package gob, or a QueryChange.
+	// The caller receives the response once all that was submitted to the log is committed.
 	Serve(request any) (response any)
 	// Stop reports that the engine has ended. The service submits nothing afterwards.
 	Stop()

@@ -87,6 +87,7 @@ const (
 	FeatureLostPublishes Feature = 18 // stored; losses.PublishFailed and losses.Entry.Mismatch
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
 	FeatureParked        Feature = 18 // stored; a standby has the QoS 2 messages that wait for their queues
+	FeatureMQTTChanges   Feature = 19 // queue.QueryChange
 	FeatureSmallFiles    Feature = 19 // stored; journal files below the full size
 	FeatureUnroutable    Feature = 19 // stored; the policy key keep-unroutable, and its bins
 	FeaturePacking       Feature = 19 // a member that catches up is not sent a shared body for each queue

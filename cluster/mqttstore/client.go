@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -27,13 +28,15 @@ type Stores interface {
 	Retains(vhost string) bool
 	// Prepare is Find, but first declares a missing store, or opens it for a further use.
 	Prepare(vhost string, use Use) (queue.Handle, error)
+	// KnowChanges reports whether all nodes know queue.QueryChange. It does not block.
+	KnowChanges() bool
 	// Spawn runs a task in a goroutine, unless the node is stopping.
 	Spawn(task func()) bool
 }
 
 // Client is a node's access to all stores. The operations on one vhost take effect in the order of
-// the calls, and are answered once committed. After an error other than a Refusal, the effect is
-// unknown.
+// the calls, unless they are independent (lane.go), and are answered once committed. After an error
+// other than a Refusal, the effect is unknown.
 type Client struct {
 	stores Stores
 	clock  *clock.Clock
@@ -41,13 +44,6 @@ type Client struct {
 	mu    sync.Mutex
 	room  sync.Cond        // a lane has shrunk
 	lanes map[string]*lane // by vhost, while a request is in flight
-}
-
-// lane holds the ops that wait for the next request.
-type lane struct {
-	ops   []op
-	done  []func(result, error)
-	bytes int
 }
 
 // NewClient returns a Client.
@@ -172,67 +168,82 @@ func (c *Client) submit(vhost string, o op, done func(result, error)) {
 }
 
 func (c *Client) enqueue(vhost string, o op, done func(result, error)) (queued bool, _ error) {
-	size := o.size()
-	if size > maxOp {
+	if o.size() > maxOp {
 		return false, ErrTooLarge
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.lanes[vhost]
-	for ; l != nil && l.bytes > maxQueued; l = c.lanes[vhost] {
+	for ; l != nil && l.waiting.bytes > maxQueued; l = c.lanes[vhost] {
 		c.room.Wait()
 	}
 	if l == nil {
 		if o.use() == unused && c.stores.Find(vhost) == nil {
 			return false, nil
 		}
-		if !c.stores.Spawn(func() { c.run(vhost) }) {
-			return false, queue.ErrUnavailable
-		}
-		l = new(lane)
-		c.lanes[vhost] = l
+		l = newLane()
 	}
-	l.ops, l.done, l.bytes = append(l.ops, o), append(l.done, done), l.bytes+size
+	l.add(o, done)
+	c.addSender(vhost, l)
+	if l.senders == 0 { // the node is stopping
+		return false, queue.ErrUnavailable
+	}
+	c.lanes[vhost] = l
 	return true, nil
 }
 
-// run sends one request at a time until the lane of a vhost is empty.
-func (c *Client) run(vhost string) {
-	for next := c.take(vhost); len(next.ops) > 0; next = c.take(vhost) {
-		results, err := c.ask(vhost, c.timed(next.ops, true))
-		if i := slices.IndexFunc(results, func(r result) bool { return r.Refusal == errAgain }); i >= 0 {
-			var rest []result
-			rest, err = c.ask(vhost, c.timed(next.ops[i:], false))
-			results = append(results[:i], rest...)
-		}
-		for i, done := range next.done {
-			switch {
-			case i >= len(results):
-				done(result{}, err)
-			case results[i].Refusal != "":
-				done(result{}, results[i].Refusal)
-			default:
-				done(results[i], nil)
-			}
-		}
+// addSender starts a goroutine if l has a request for it. The caller holds mu.
+func (c *Client) addSender(vhost string, l *lane) {
+	if l.needsSender() && c.stores.Spawn(func() { c.run(vhost, l) }) {
+		l.senders++
 	}
 }
 
-// take removes the ops of a request from a lane, or the lane if it is empty.
-func (c *Client) take(vhost string) lane {
+// run sends one request at a time until l has none that may leave.
+func (c *Client) run(vhost string, l *lane) {
+	tasks.GrowStack()
+	for r := c.next(vhost, l, nil); r != nil; r = c.next(vhost, l, r) {
+		c.send(vhost, r)
+	}
+}
+
+// next ends a sender's last request, which may be nil, and returns another. After nil the sender
+// must end. Any op that still waits then does so for another sender's request.
+func (c *Client) next(vhost string, l *lane, last *request) *request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l, n, size := c.lanes[vhost], 0, 0
-	for ; n < len(l.ops) && size < requestLen; n++ {
-		size += l.ops[n].size()
+	if last != nil {
+		l.finish(last)
 	}
-	if n == 0 {
-		delete(c.lanes, vhost)
+	if !l.ready() {
+		l.senders--
+		if l.senders == 0 {
+			delete(c.lanes, vhost)
+		}
+		return nil
 	}
-	next := lane{ops: l.ops[:n], done: l.done[:n]}
-	*l = lane{append([]op(nil), l.ops[n:]...), l.done[n:], l.bytes - size} // the copy frees sent records
 	c.room.Broadcast()
-	return next
+	return l.take()
+}
+
+// send passes r to the store and reports its results.
+func (c *Client) send(vhost string, r *request) {
+	results, err := c.ask(vhost, c.timed(r.ops, true))
+	if i := slices.IndexFunc(results, func(r result) bool { return r.Refusal == errAgain }); i >= 0 {
+		var rest []result
+		rest, err = c.ask(vhost, c.timed(r.ops[i:], false))
+		results = append(results[:i], rest...)
+	}
+	for i, done := range r.done {
+		switch {
+		case i >= len(results):
+			done(result{}, err)
+		case results[i].Refusal != "":
+			done(result{}, results[i].Refusal)
+		default:
+			done(results[i], nil)
+		}
+	}
 }
 
 func (c *Client) ask(vhost string, ops []op) (_ []result, err error) {
@@ -246,8 +257,11 @@ func (c *Client) ask(vhost string, ops []op) (_ []result, err error) {
 	if h == nil {
 		return nil, err
 	}
-	a, err := queue.Ask(h, nil, queue.Query{Kind: queue.QueryService, Request: ops})
-	results, _ := a.Response.([]result)
+	ask := askService
+	if onlyChanges(ops) && c.stores.KnowChanges() {
+		ask = askChanges
+	}
+	results, err := ask(h, ops)
 	if err == nil && len(results) != len(ops) {
 		return nil, errUnknown
 	}

@@ -22,6 +22,6 @@
 // # Concurrency
 //
 // Client and Engine are safe for concurrent use, and have goroutines only while they have work: one
-// for each virtual host and each target queue, one that watches the nodes of wills, and those that
-// publish wills.
+// for each request in flight and each target queue, one that watches the nodes of wills, and those
+// that publish wills.
 package mqttstore

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/sorted"
+	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 )
 
 // DefaultLimit is the default of Options.Limit.
@@ -140,11 +141,18 @@ func (e *Engine) Stop() {
 
 // Serve implements queue.Service.
 func (e *Engine) Serve(request any) any {
+	if m, ok := request.(*enginev1.ChangeRequest); ok {
+		return e.serveChanges(m)
+	}
+	ops, _ := request.([]op)
+	return e.serve(ops)
+}
+
+func (e *Engine) serve(ops []op) []result {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer e.closeIntake()
 	e.resume() // ahead of new messages
-	ops, _ := request.([]op)
 	results, budget := make([]result, len(ops)), answerLen
 	for i := range ops {
 		switch o, r := &ops[i], &results[i]; o.Kind {

@@ -1,11 +1,13 @@
 package mqttstore
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 )
 
 // distant is a node's way to a store.
@@ -14,22 +16,30 @@ type distant struct {
 	leader func() *Engine
 	clock  time.Duration // how far the node's clock is ahead
 	open   chan struct{} // requests are in the network until it is closed
+	older  bool          // some node does not know queue.QueryChange
+
+	requests, asGob atomic.Int32
 }
 
 func (d *distant) Find(string) queue.Handle                  { return d }
 func (d *distant) Retains(string) bool                       { return true }
 func (d *distant) Prepare(string, Use) (queue.Handle, error) { return d, nil }
+func (d *distant) KnowChanges() bool                         { return !d.older }
 func (d *distant) Spawn(task func()) bool                    { go task(); return true }
 
 func (d *distant) Query(_ *queue.Consumer, q queue.Query) (queue.Answer, error) {
-	ops := q.Request.([]op)
-	for i := range ops {
-		if ops[i].Received != 0 {
-			ops[i].Received += int64(d.clock)
+	d.requests.Add(1)
+	if q.Kind == queue.QueryService {
+		d.asGob.Add(1)
+	}
+	m, _ := q.Request.(*enginev1.ChangeRequest)
+	for _, c := range m.GetChanges() {
+		if r := c.GetRetain(); r.GetReceived() != 0 {
+			r.Received += int64(d.clock)
 		}
 	}
 	<-d.open
-	return queue.Answer{Response: d.leader().Serve(ops)}, nil
+	return queue.Answer{Response: d.leader().Serve(q.Request)}, nil
 }
 
 func TestLateMessageYieldsToOthers(t *testing.T) {

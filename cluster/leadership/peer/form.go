@@ -32,6 +32,7 @@ var forms = []form{
 	{peerv1.Method_METHOD_STREAM, queue.QueryStream, reflect.TypeFor[stream.Request](), reflect.TypeFor[stream.Result]()},
 	{peerv1.Method_METHOD_RECOUNT, queue.QueryRecount, reflect.TypeFor[enginev1.RecountRequest](), reflect.TypeFor[enginev1.RecountResponse]()},
 	{peerv1.Method_METHOD_REPLACE, queue.QueryReplace, reflect.TypeFor[enginev1.ReplaceRequest](), reflect.TypeFor[enginev1.ReplaceResponse]()},
+	{peerv1.Method_METHOD_CHANGE, queue.QueryChange, reflect.TypeFor[enginev1.ChangeRequest](), reflect.TypeFor[enginev1.ChangeResponse]()},
 }
 
 func formOf(k queue.QueryKind) form {

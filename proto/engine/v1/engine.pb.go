@@ -313,6 +313,399 @@ func (x *ReplaceResponse) GetOffsets() []uint64 {
 	return nil
 }
 
+// ChangeRequest holds changes of an MQTT store, in order. Package mqttstore describes the fields.
+type ChangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changes       []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeRequest) Reset() {
+	*x = ChangeRequest{}
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeRequest) ProtoMessage() {}
+
+func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
+func (*ChangeRequest) Descriptor() ([]byte, []int) {
+	return file_proto_engine_v1_engine_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ChangeRequest) GetChanges() []*Change {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+type ChangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refusals      []string               `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty"` // one for each change; empty if it was accepted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeResponse) Reset() {
+	*x = ChangeResponse{}
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeResponse) ProtoMessage() {}
+
+func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
+func (*ChangeResponse) Descriptor() ([]byte, []int) {
+	return file_proto_engine_v1_engine_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ChangeResponse) GetRefusals() []string {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+type Change struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Kind:
+	//
+	//	*Change_Retain
+	//	*Change_Write
+	Kind          isChange_Kind `protobuf_oneof:"kind"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Change) Reset() {
+	*x = Change{}
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Change) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Change) ProtoMessage() {}
+
+func (x *Change) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Change.ProtoReflect.Descriptor instead.
+func (*Change) Descriptor() ([]byte, []int) {
+	return file_proto_engine_v1_engine_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Change) GetKind() isChange_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return nil
+}
+
+func (x *Change) GetRetain() *Retain {
+	if x != nil {
+		if x, ok := x.Kind.(*Change_Retain); ok {
+			return x.Retain
+		}
+	}
+	return nil
+}
+
+func (x *Change) GetWrite() *SessionWrite {
+	if x != nil {
+		if x, ok := x.Kind.(*Change_Write); ok {
+			return x.Write
+		}
+	}
+	return nil
+}
+
+type isChange_Kind interface {
+	isChange_Kind()
+}
+
+type Change_Retain struct {
+	Retain *Retain `protobuf:"bytes,1,opt,name=retain,proto3,oneof"`
+}
+
+type Change_Write struct {
+	Write *SessionWrite `protobuf:"bytes,2,opt,name=write,proto3,oneof"`
+}
+
+func (*Change_Retain) isChange_Kind() {}
+
+func (*Change_Write) isChange_Kind() {}
+
+// Retain sets or deletes a retained message.
+type Retain struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Record        []byte                 `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
+	Client        uint64                 `protobuf:"fixed64,3,opt,name=client,proto3" json:"client,omitempty"`
+	Connection    uint64                 `protobuf:"fixed64,4,opt,name=connection,proto3" json:"connection,omitempty"`
+	IfOwned       bool                   `protobuf:"varint,5,opt,name=if_owned,json=ifOwned,proto3" json:"if_owned,omitempty"`
+	Waited        int64                  `protobuf:"varint,6,opt,name=waited,proto3" json:"waited,omitempty"`     // nanoseconds
+	Received      int64                  `protobuf:"varint,7,opt,name=received,proto3" json:"received,omitempty"` // Unix nanoseconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retain) Reset() {
+	*x = Retain{}
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retain) ProtoMessage() {}
+
+func (x *Retain) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retain.ProtoReflect.Descriptor instead.
+func (*Retain) Descriptor() ([]byte, []int) {
+	return file_proto_engine_v1_engine_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Retain) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *Retain) GetRecord() []byte {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *Retain) GetClient() uint64 {
+	if x != nil {
+		return x.Client
+	}
+	return 0
+}
+
+func (x *Retain) GetConnection() uint64 {
+	if x != nil {
+		return x.Connection
+	}
+	return 0
+}
+
+func (x *Retain) GetIfOwned() bool {
+	if x != nil {
+		return x.IfOwned
+	}
+	return false
+}
+
+func (x *Retain) GetWaited() int64 {
+	if x != nil {
+		return x.Waited
+	}
+	return 0
+}
+
+func (x *Retain) GetReceived() int64 {
+	if x != nil {
+		return x.Received
+	}
+	return 0
+}
+
+// SessionWrite replaces the QoS 2 state of a session, and accepts messages.
+type SessionWrite struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	State         []byte                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	Messages      []*RoutedMessage       `protobuf:"bytes,5,rep,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionWrite) Reset() {
+	*x = SessionWrite{}
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionWrite) ProtoMessage() {}
+
+func (x *SessionWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionWrite.ProtoReflect.Descriptor instead.
+func (*SessionWrite) Descriptor() ([]byte, []int) {
+	return file_proto_engine_v1_engine_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SessionWrite) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *SessionWrite) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *SessionWrite) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SessionWrite) GetState() []byte {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *SessionWrite) GetMessages() []*RoutedMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+type RoutedMessage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Record        []byte                 `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	Targets       []uint64               `protobuf:"varint,2,rep,packed,name=targets,proto3" json:"targets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoutedMessage) Reset() {
+	*x = RoutedMessage{}
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoutedMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoutedMessage) ProtoMessage() {}
+
+func (x *RoutedMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_engine_v1_engine_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoutedMessage.ProtoReflect.Descriptor instead.
+func (*RoutedMessage) Descriptor() ([]byte, []int) {
+	return file_proto_engine_v1_engine_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RoutedMessage) GetRecord() []byte {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *RoutedMessage) GetTargets() []uint64 {
+	if x != nil {
+		return x.Targets
+	}
+	return nil
+}
+
 var File_proto_engine_v1_engine_proto protoreflect.FileDescriptor
 
 const file_proto_engine_v1_engine_proto_rawDesc = "" +
@@ -335,7 +728,34 @@ const file_proto_engine_v1_engine_proto_rawDesc = "" +
 	"\treturning\x18\x05 \x01(\x03R\treturning\x12'\n" +
 	"\x0freturning_bytes\x18\x06 \x01(\x03R\x0ereturningBytes\"+\n" +
 	"\x0fReplaceResponse\x12\x18\n" +
-	"\aoffsets\x18\x01 \x03(\x04R\aoffsetsB5Z3github.com/brokerd/brokerd/proto/engine/v1;enginev1b\x06proto3"
+	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"D\n" +
+	"\rChangeRequest\x123\n" +
+	"\achanges\x18\x01 \x03(\v2\x19.brokerd.engine.v1.ChangeR\achanges\",\n" +
+	"\x0eChangeResponse\x12\x1a\n" +
+	"\brefusals\x18\x01 \x03(\tR\brefusals\"~\n" +
+	"\x06Change\x123\n" +
+	"\x06retain\x18\x01 \x01(\v2\x19.brokerd.engine.v1.RetainH\x00R\x06retain\x127\n" +
+	"\x05write\x18\x02 \x01(\v2\x1f.brokerd.engine.v1.SessionWriteH\x00R\x05writeB\x06\n" +
+	"\x04kind\"\xbd\x01\n" +
+	"\x06Retain\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x16\n" +
+	"\x06record\x18\x02 \x01(\fR\x06record\x12\x16\n" +
+	"\x06client\x18\x03 \x01(\x06R\x06client\x12\x1e\n" +
+	"\n" +
+	"connection\x18\x04 \x01(\x06R\n" +
+	"connection\x12\x19\n" +
+	"\bif_owned\x18\x05 \x01(\bR\aifOwned\x12\x16\n" +
+	"\x06waited\x18\x06 \x01(\x03R\x06waited\x12\x1a\n" +
+	"\breceived\x18\a \x01(\x03R\breceived\"\xaa\x01\n" +
+	"\fSessionWrite\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
+	"\x05owner\x18\x02 \x01(\x06R\x05owner\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05state\x18\x04 \x01(\fR\x05state\x12<\n" +
+	"\bmessages\x18\x05 \x03(\v2 .brokerd.engine.v1.RoutedMessageR\bmessages\"A\n" +
+	"\rRoutedMessage\x12\x16\n" +
+	"\x06record\x18\x01 \x01(\fR\x06record\x12\x18\n" +
+	"\atargets\x18\x02 \x03(\x04R\atargetsB5Z3github.com/brokerd/brokerd/proto/engine/v1;enginev1b\x06proto3"
 
 var (
 	file_proto_engine_v1_engine_proto_rawDescOnce sync.Once
@@ -349,21 +769,31 @@ func file_proto_engine_v1_engine_proto_rawDescGZIP() []byte {
 	return file_proto_engine_v1_engine_proto_rawDescData
 }
 
-var file_proto_engine_v1_engine_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_proto_engine_v1_engine_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_proto_engine_v1_engine_proto_goTypes = []any{
 	(*RecountRequest)(nil),  // 0: brokerd.engine.v1.RecountRequest
 	(*RecountResponse)(nil), // 1: brokerd.engine.v1.RecountResponse
 	(*Requeue)(nil),         // 2: brokerd.engine.v1.Requeue
 	(*ReplaceRequest)(nil),  // 3: brokerd.engine.v1.ReplaceRequest
 	(*ReplaceResponse)(nil), // 4: brokerd.engine.v1.ReplaceResponse
+	(*ChangeRequest)(nil),   // 5: brokerd.engine.v1.ChangeRequest
+	(*ChangeResponse)(nil),  // 6: brokerd.engine.v1.ChangeResponse
+	(*Change)(nil),          // 7: brokerd.engine.v1.Change
+	(*Retain)(nil),          // 8: brokerd.engine.v1.Retain
+	(*SessionWrite)(nil),    // 9: brokerd.engine.v1.SessionWrite
+	(*RoutedMessage)(nil),   // 10: brokerd.engine.v1.RoutedMessage
 }
 var file_proto_engine_v1_engine_proto_depIdxs = []int32{
-	2, // 0: brokerd.engine.v1.RecountRequest.requeues:type_name -> brokerd.engine.v1.Requeue
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2,  // 0: brokerd.engine.v1.RecountRequest.requeues:type_name -> brokerd.engine.v1.Requeue
+	7,  // 1: brokerd.engine.v1.ChangeRequest.changes:type_name -> brokerd.engine.v1.Change
+	8,  // 2: brokerd.engine.v1.Change.retain:type_name -> brokerd.engine.v1.Retain
+	9,  // 3: brokerd.engine.v1.Change.write:type_name -> brokerd.engine.v1.SessionWrite
+	10, // 4: brokerd.engine.v1.SessionWrite.messages:type_name -> brokerd.engine.v1.RoutedMessage
+	5,  // [5:5] is the sub-list for method output_type
+	5,  // [5:5] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_proto_engine_v1_engine_proto_init() }
@@ -371,13 +801,17 @@ func file_proto_engine_v1_engine_proto_init() {
 	if File_proto_engine_v1_engine_proto != nil {
 		return
 	}
+	file_proto_engine_v1_engine_proto_msgTypes[7].OneofWrappers = []any{
+		(*Change_Retain)(nil),
+		(*Change_Write)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_engine_v1_engine_proto_rawDesc), len(file_proto_engine_v1_engine_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -115,6 +115,7 @@ const (
 	Method_METHOD_QUERY   Method = 12 // a queue.Query in request, for consumer unless that is 0
 	Method_METHOD_RECOUNT Method = 20 // see engine.proto
 	Method_METHOD_REPLACE Method = 21 // see engine.proto
+	Method_METHOD_CHANGE  Method = 22 // see engine.proto
 )
 
 // Enum value maps for Method.
@@ -135,6 +136,7 @@ var (
 		12: "METHOD_QUERY",
 		20: "METHOD_RECOUNT",
 		21: "METHOD_REPLACE",
+		22: "METHOD_CHANGE",
 	}
 	Method_value = map[string]int32{
 		"METHOD_UNSPECIFIED":    0,
@@ -152,6 +154,7 @@ var (
 		"METHOD_QUERY":          12,
 		"METHOD_RECOUNT":        20,
 		"METHOD_REPLACE":        21,
+		"METHOD_CHANGE":         22,
 	}
 )
 
@@ -4014,7 +4017,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eOUTCOME_RETURN\x10\x03\x12\x13\n" +
 	"\x0fOUTCOME_RELEASE\x10\x04\x12\x0f\n" +
 	"\vOUTCOME_CUT\x10\x05\x12\x13\n" +
-	"\x0fOUTCOME_ABANDON\x10\x06*\xb0\x02\n" +
+	"\x0fOUTCOME_ABANDON\x10\x06*\xc3\x02\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMETHOD_CONSUME\x10\x01\x12\x11\n" +
@@ -4032,7 +4035,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\rMETHOD_STREAM\x10\v\x12\x10\n" +
 	"\fMETHOD_QUERY\x10\f\x12\x12\n" +
 	"\x0eMETHOD_RECOUNT\x10\x14\x12\x12\n" +
-	"\x0eMETHOD_REPLACE\x10\x15*D\n" +
+	"\x0eMETHOD_REPLACE\x10\x15\x12\x11\n" +
+	"\rMETHOD_CHANGE\x10\x16*D\n" +
 	"\x06Client\x12\x16\n" +
 	"\x12CLIENT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCLIENT_HERE\x10\x01\x12\x11\n" +
