@@ -151,7 +151,7 @@ func (n *Network) admit(k kind) code {
 	case len(n.conns) >= maxConns, n.barred(k):
 		return codeBusy
 	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindAppend, k == kindBeats, k == kindEcho, k == kindRelay,
-		k == kindAppendAhead,
+		k == kindAppendAhead, k == kindAppendPacked,
 		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil, k == kindTool && n.onTool != nil && !n.insecure:
 		return codeOK
 	}
@@ -195,8 +195,8 @@ func (n *Network) deliver(c *conn, k kind) error {
 	if m == nil {
 		return ErrNotReady // the group has no transport here
 	}
-	if k == kindAppend {
-		n.serveConn(c, m.stream.serveAppends)
+	if k == kindAppend || k == kindAppendPacked {
+		n.serveConn(c, func(c *conn) { m.stream.serveAppends(c, k) })
 		return nil
 	}
 	if k == kindAppendAhead {

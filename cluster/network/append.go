@@ -4,12 +4,15 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
 )
 
 // SetAppendHandler lets the transport use connections of kindAppend for its pipelines. They cost
@@ -18,7 +21,7 @@ import (
 func (t raftTransport) SetAppendHandler(handle func(raft.RPC)) { t.stream.onAppend.Store(&handle) }
 
 // serveAppends answers the requests of one pipeline until its connection or the transport ends.
-func (s *raftStream) serveAppends(from *conn) {
+func (s *raftStream) serveAppends(from *conn, k kind) {
 	handle := s.onAppend.Load()
 	if handle == nil {
 		return
@@ -27,8 +30,12 @@ func (s *raftStream) serveAppends(from *conn) {
 	defer c.Close()
 	in, out := appendDecoder{in: bufio.NewReaderSize(c, appendBuffer)}, appendEncoder{bufio.NewWriter(c)}
 	response := make(chan raft.RPCResponse, 1)
+	var bodies *bodypack.Window
+	if k == kindAppendPacked {
+		bodies = new(bodypack.Window)
+	}
 	for {
-		m, err := in.request()
+		m, err := in.unpack(bodies)
 		if err != nil {
 			return // the leader reports it
 		}
@@ -46,21 +53,22 @@ func (s *raftStream) serveAppends(from *conn) {
 
 // dialAppends opens a pipeline. A release without that kind of connection answers ErrNotReady.
 func (s *raftStream) dialAppends(node string) (raft.AppendPipeline, error) {
-	ctx, cancel := context.WithTimeout(s.life, raftTimeout)
-	defer cancel()
+	s.swapCatchUp(node, nil).discard() // the node has caught up
 	k, window := kindAppend, maxInFlight
 	if s.group == 0 {
 		k, window = kindAppendAhead, maxAhead
 	}
-	dialed, err := s.network.dialRoute(ctx, node, k, s.network.detector.route(node))
+	c, packer, err := s.dialPacked(node)
+	if errors.Is(err, ErrNotReady) {
+		packer = nil
+		c, err = s.dialGroup(node, k)
+	}
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.nameGroup(dialed)
-	if err != nil {
-		return nil, err
-	}
-	return newAppendPipeline(c, window), nil
+	p := newAppendPipeline(c, window)
+	p.packer = packer
+	return p, nil
 }
 
 // appendPipeline is the leader's end of a connection of kindAppend. One goroutine at a time sends.
@@ -69,6 +77,7 @@ type appendPipeline struct {
 	conn    net.Conn
 	window  int // bounds inFlight
 	out     appendEncoder
+	packer  *appendPacker // nil unless conn is of kindAppendPacked
 	answers chan raft.AppendFuture
 	life    context.Context // cancelled by Close
 	end     context.CancelFunc
@@ -111,7 +120,7 @@ func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *r
 	}
 	err = p.conn.SetWriteDeadline(call.start.Add(raftTimeout))
 	if err == nil {
-		err = p.out.request(m)
+		err = p.packer.request(p.out, m)
 	}
 	if err != nil {
 		_ = p.conn.Close() // ends read

@@ -59,13 +59,14 @@ const (
 	kindTool   kind = 10 // see DialAsTool
 	kindEcho   kind = 11 // tests whether large packets pass
 
-	kindAppendAhead kind = 12 // kindAppend for the metadata; see append_ahead.go
+	kindAppendAhead  kind = 12 // kindAppend for the metadata; see append_ahead.go
+	kindAppendPacked kind = 13 // kindAppend for quorum queues; see append_packed.go
 )
 
 var kindNames = map[kind]string{
 	kindProbe: "probe", kindRaft: "raft", kindGRPC: "grpc", kindStream: "stream",
 	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed", kindAppend: "append", kindTool: "tool",
-	kindEcho: "echo", kindAppendAhead: "append ahead",
+	kindEcho: "echo", kindAppendAhead: "append ahead", kindAppendPacked: "append packed",
 }
 
 func (k kind) String() string {

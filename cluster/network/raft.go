@@ -38,7 +38,7 @@ func (n *Network) GroupTransport(group uint64) raft.Transport {
 	if m := n.members[group]; m != nil {
 		return m.transport
 	}
-	s := &raftStream{network: n, group: group, in: newConnQueue(), conns: map[*conn]struct{}{}}
+	s := &raftStream{network: n, group: group, in: newConnQueue(), conns: map[*conn]struct{}{}, catchUps: map[string]*catchUpConn{}}
 	s.life, s.end = context.WithCancel(n.life)
 	m := &raftMember{stream: s, transport: raftTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  s,
@@ -74,11 +74,13 @@ type raftStream struct {
 	life    context.Context // cancelled by Close, which aborts dials
 	end     context.CancelFunc
 
-	onAppend atomic.Pointer[func(raft.RPC)] // see SetAppendHandler
+	onAppend  atomic.Pointer[func(raft.RPC)]    // see SetAppendHandler
+	newFinder atomic.Pointer[func() BodyFinder] // see SetBodyFinder
 
-	mu     sync.Mutex
-	closed bool
-	conns  map[*conn]struct{} // dialed and accepted
+	mu       sync.Mutex
+	closed   bool
+	conns    map[*conn]struct{}      // dialed and accepted
+	catchUps map[string]*catchUpConn // idle ones, by node
 }
 
 // nodeAddr is a node id in the place of an address.

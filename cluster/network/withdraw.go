@@ -18,7 +18,8 @@ func (n *Network) Withdraw(withdrawn bool) {
 
 // works reports whether connections of kind k carry messages or Raft logs.
 func (k kind) works() bool {
-	return k == kindRaft || k == kindGroup || k == kindAppend || k == kindAppendAhead || k == kindStream || k == kindFeed
+	appends := k == kindAppend || k == kindAppendAhead || k == kindAppendPacked
+	return appends || k == kindRaft || k == kindGroup || k == kindStream || k == kindFeed
 }
 
 // barred reports whether Withdraw forbids connections of kind k.

@@ -12,7 +12,7 @@
 // a [LeaderLog], which packs the operations of all queues into Raft entries. An operation completes
 // when any majority of the members has synced its entry. In a steady flow, the followers beyond that
 // majority get entries in batches (spare.go). The queues in one entry share the large bodies that
-// they have in common (share.go).
+// they have in common, and a follower is sent such a body once for all entries (share.go).
 //
 // Every member applies the entries to an in-memory index. For each queue the index holds the
 // blocks, which of their messages are acknowledged or removed, the delivered mark (an upper bound

@@ -194,6 +194,7 @@ type Group struct {
 	close      sync.Once
 	closed     error
 	yielding   atomic.Bool
+	hasCopies  atomic.Bool  // it has proposed a shared body; until then no entry is searched for one
 	latency    atomic.Int64 // see Standing.CommitLatency
 	scrubber   scrubber
 	pauses     pauses
@@ -310,6 +311,9 @@ func (g *Group) open() error {
 		return err
 	}
 	g.log.SkipCommands(state.index + 1)
+	if packing, ok := o.Transport.(packingTransport); ok && !o.Streams {
+		packing.SetBodyFinder(g.newFinder)
+	}
 	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.lag, g.full)
 	g.transport.fork = g.fork
 	if !o.Streams { // whose readers may wait at any member

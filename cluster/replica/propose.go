@@ -126,6 +126,7 @@ func (p *proposer) build() {
 }
 
 func (p *proposer) add(op *block.Op) {
+	p.r.g.noteCopies(op)
 	if worthSharing(op) {
 		p.bodies.put(&p.entry, op, p.r.g.opts.SharesBodies)
 		p.ops = append(p.ops, op)

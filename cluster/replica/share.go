@@ -6,11 +6,14 @@ import (
 	"hash/crc32"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
 )
 
 // A message that is routed to several queues of a group usually reaches them within one entry. That
 // entry carries the body once. The later blocks are written in parts, and an opShared stands for the
 // body. It never refers to another entry, so compaction and transfers need not know of it.
+//
+// The copies that remain, in this entry or in others, are left out by the transport (Group.newFinder).
 
 const (
 	// minShared is the smallest body that is worth two more pieces in the index.
@@ -110,4 +113,45 @@ func unsharedLen(entry []byte) int64 {
 		}
 	}
 	return n
+}
+
+// bodyFinder returns the shared bodies in each of a sequence of entries.
+type bodyFinder = func(entry []byte) []bodypack.Span
+
+// packingTransport is a transport that sends a body once for all entries that have it.
+type packingTransport interface {
+	SetBodyFinder(newFinder func() bodyFinder)
+}
+
+// noteCopies sets hasCopies if op stores a body that other queues have too.
+func (g *Group) noteCopies(op *block.Op) {
+	if op.Kind != block.OpPut || g.hasCopies.Load() || !bodypack.Likely(int(op.Desc.Size), int(op.Desc.Count)) {
+		return
+	}
+	var finder bodypack.Finder
+	if len(finder.Append(nil, op.Records, 0)) > 0 || len(finder.Append(nil, op.Tail, 0)) > 0 {
+		g.hasCopies.Store(true)
+	}
+}
+
+// newFinder returns the finder for one connection. A large body continues from one entry to the next.
+func (g *Group) newFinder() bodyFinder {
+	finder := bodypack.Finder{MaxLen: bodypack.DefaultLimit}
+	return func(entry []byte) (spans []bodypack.Span) {
+		if !g.hasCopies.Load() || len(entry) < minShared || entry[0] != version {
+			finder.Rest = 0
+			return nil
+		}
+		for d := (decoder{buf: entry, pos: headerLen}); d.pos < len(entry); {
+			o := d.op()
+			largeRecords := o.kind == opPut && bodypack.Likely(int(o.desc.Size), int(o.desc.Count))
+			if o.kind == opPart || largeRecords {
+				spans = finder.Append(spans, o.data.bytes, int(o.data.pos))
+			}
+			if o.kind != opPart { // the body has ended
+				finder.Rest = 0
+			}
+		}
+		return spans
+	}
 }

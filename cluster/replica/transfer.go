@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
 )
 
 // A transfer is a snapshot on the wire. It starts with the encoded state, preceded by its length as
@@ -76,8 +77,10 @@ func newOutgoing(m *member, s *state) *outgoing {
 // pack makes the transfer a packed one. It must precede Read, which then returns at most size bytes.
 func (o *outgoing) pack() {
 	binary.LittleEndian.PutUint64(o.rest, binary.LittleEndian.Uint64(o.rest)|packedFlag)
-	o.size += packedHead * int64(len(o.blocks))
-	o.packer = &packer{order: newTransferOrder(o.blocks), sent: map[uint64]*sentBody{}}
+	for _, b := range o.blocks {
+		o.size += packedHead + bodypack.MaxMarksLen(int64(b.desc.Size))
+	}
+	o.packer = newPacker(o.blocks)
 }
 
 // errClosing aborts transfers, for which Raft's shutdown would wait indefinitely.
@@ -257,6 +260,9 @@ func takeNamed(r io.Reader, awaited []queueBlock) (queueBlock, error) {
 		return queueBlock{}, errTransfer
 	}
 	b := awaited[i]
+	if _, err := io.CopyN(io.Discard, r, bodypack.MaxMarksLen(int64(b.desc.Size))); err != nil {
+		return queueBlock{}, err
+	}
 	awaited[i] = queueBlock{}
 	return b, nil
 }

@@ -3,6 +3,8 @@ package replica
 import (
 	"cmp"
 	"container/heap"
+
+	"github.com/brokerd/brokerd/amqp/block"
 )
 
 // transferOrder merges the queues of a packed transfer by the times at which their shared bodies
@@ -37,7 +39,16 @@ func (o transferOrder) next() int { return o[0].next }
 // advance moves past that block, which has these records.
 func (o *transferOrder) advance(records []byte) {
 	l := (*o)[0]
-	for _, r := range sharedRecords(records) {
+	var r block.Record
+	for len(records) > 0 {
+		n, err := block.Parse(records, nil, &r)
+		if err != nil {
+			break // a deleted block is sent as zeros
+		}
+		records = records[n:]
+		if r.Flags&block.Copied == 0 || len(r.Body) < minShared {
+			continue
+		}
 		if r.Arrived != l.arrived {
 			l.arrived, l.ties = r.Arrived, 0
 		}

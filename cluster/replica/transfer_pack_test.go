@@ -137,8 +137,9 @@ func TestDamagedPackedTransferLeavesNothing(t *testing.T) {
 	t.Parallel()
 	last := putCopies(2, 0, 0, 2, minShared)
 	wire, size := packedTransfer(t, []*block.Op{putCopies(1, 0, 0, 2, minShared), last})
-	end := len(wire) - blockHead - int(last.Desc.Size-last.Desc.Bodies) // of the last block's references
-	for at := end - 2*referenceLen - packedHead; at < end; at++ {
+	end := len(wire) - blockHead - int(last.Desc.Size-last.Desc.Bodies) // of the last block's marks
+	const markLen = 4
+	for at := end - 2*markLen - packedHead; at < end; at++ {
 		flipped := slices.Clone(wire)
 		flipped[at] ^= 1
 		for how, damaged := range map[string][]byte{"flipped": flipped, "cut": wire[:at]} {

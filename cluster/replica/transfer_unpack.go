@@ -4,25 +4,33 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
 )
 
-// unpacker puts the bodies back into a packed transfer (transfer_pack.go), and removes the references.
+// unpacker puts the bodies back into a packed transfer (transfer_pack.go), and pads the marks.
 // Any other transfer passes unchanged.
 type unpacker struct {
 	wire     io.Reader
 	left     int64  // of the announced size; the wire itself has no end
 	begun    bool   // the first number was read
 	rest     []byte // to be returned next
+	records  []byte // to be returned after rest
 	verbatim int64  // bytes to pass on after rest
-	window   bodyWindow
+	window   bodypack.Window
 	err      error // sticky, because Raft tries to drain a failed snapshot
 }
 
-func newUnpacker(wire io.Reader, size int64) *unpacker { return &unpacker{wire: wire, left: size} }
+func newUnpacker(wire io.Reader, size int64) *unpacker {
+	return &unpacker{wire: wire, left: size, window: bodypack.Window{Limit: windowBytes}}
+}
 
 func (u *unpacker) Read(b []byte) (n int, err error) {
 	if u.left <= 0 {
 		return 0, io.EOF
+	}
+	if len(u.rest) == 0 {
+		u.rest, u.records = u.records, nil
 	}
 	if u.err == nil && len(u.rest) == 0 && u.verbatim == 0 {
 		u.err = u.refill()
@@ -71,44 +79,34 @@ func (u *unpacker) readBlock() error {
 		return err
 	}
 	size := int64(binary.LittleEndian.Uint32(head[4:]))
-	count := int64(binary.LittleEndian.Uint32(head[8:]))
-	if packedHead+blockHead+size > u.left || count > size/minShared {
+	marksLen, room := int64(binary.LittleEndian.Uint32(head[8:])), bodypack.MaxMarksLen(size)
+	if packedHead+room+blockHead+size > u.left || marksLen > room {
 		return errTransfer
 	}
-	references := make([]byte, count*referenceLen)
-	if _, err := io.ReadFull(u.wire, references); err != nil {
-		return err
-	}
-	u.rest = make([]byte, packedHead+blockHead+size)
+	u.rest = make([]byte, packedHead+room+blockHead)
 	copy(u.rest, head[:])
-	if _, err := io.ReadFull(u.wire, u.rest[packedHead:][:blockHead]); err != nil {
+	marks := u.rest[packedHead:][:marksLen]
+	if _, err := io.ReadFull(u.wire, marks); err != nil {
 		return err
 	}
-	return u.readRecords(u.rest[packedHead+blockHead:], references)
+	if _, err := io.ReadFull(u.wire, u.rest[packedHead+room:]); err != nil {
+		return err
+	}
+	return u.readRecords(size, marks)
 }
 
-// readRecords fills records from the wire and the window, and then adds their new bodies to that.
-func (u *unpacker) readRecords(records, references []byte) error {
-	referenced, from := map[int]bool{}, 0
-	for ; len(references) > 0; references = references[referenceLen:] {
-		pos := int(binary.LittleEndian.Uint32(references))
-		body := u.window.get(binary.LittleEndian.Uint64(references[4:]))
-		if body == nil || pos < from || pos > len(records)-len(body) {
-			return errTransfer
-		}
-		if _, err := io.ReadFull(u.wire, records[from:pos]); err != nil {
-			return err
-		}
-		from = pos + copy(records[pos:], body)
-		referenced[pos] = true
+// readRecords sets records from the wire and the window.
+func (u *unpacker) readRecords(size int64, marks []byte) error {
+	omitted, err := bodypack.Omitted(marks)
+	if err != nil || int64(omitted) > size {
+		return errTransfer
 	}
-	if _, err := io.ReadFull(u.wire, records[from:]); err != nil {
+	carried := make([]byte, size-int64(omitted))
+	if _, err := io.ReadFull(u.wire, carried); err != nil {
 		return err
 	}
-	for pos, r := range sharedRecords(records) {
-		if !referenced[pos] {
-			u.window.add(r.Body)
-		}
+	if u.records, err = u.window.Unpack(carried, marks); err != nil {
+		return errTransfer
 	}
 	return nil
 }
