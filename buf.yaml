@@ -27,6 +27,11 @@ lint:
     # One of many that answer a call.
     RPC_RESPONSE_STANDARD_NAME:
       - proto/peer/v1/move.proto
+    # ReceivePacked has the messages of Receive.
+    RPC_REQUEST_RESPONSE_UNIQUE:
+      - proto/peer/v1/move.proto
+    RPC_REQUEST_STANDARD_NAME:
+      - proto/peer/v1/move.proto
 breaking:
   use:
     - FILE

@@ -68,6 +68,23 @@ func (s *Store) readBody(buf []byte, id bodyID) ([]byte, error) {
 	return buf, err
 }
 
+// SharedBody returns a stored body, or a part of a large one, with this XXH64 hash and size. It returns
+// nil if it cannot read one. Hashes can collide, so the caller must verify the content.
+func (s *Store) SharedBody(hash uint64, size int) []byte {
+	s.loading.RLock()
+	defer s.loading.RUnlock()
+	id, found := s.refs.find(hash)
+	if !found || id.size() != int64(size) || s.drained.Load() {
+		return nil
+	}
+	body, err := s.readBody(nil, id)
+	s.pager.touch(max(size, minMapped))
+	if err != nil {
+		return nil // a block that needs it reports that
+	}
+	return body
+}
+
 // knownBody is a body that the current group has written or verified. content belongs to an op.
 type knownBody struct {
 	id      bodyID

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -265,8 +266,16 @@ func callerOf(ctx context.Context) (string, error) {
 	return id.Node, nil
 }
 
+// incomingPart is the target's end of Receive or ReceivePacked.
+type incomingPart = grpc.BidiStreamingServer[peerv1.ReceiveRequest, peerv1.ReceiveResponse]
+
 // Receive implements peerv1.MoveServiceServer.
 func (m *moveService) Receive(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1.ReceiveResponse]) error {
+	return m.ReceivePacked(&grpc.GenericServerStream[peerv1.ReceiveRequest, peerv1.ReceiveResponse]{ServerStream: stream})
+}
+
+// ReceivePacked implements peerv1.MoveServiceServer.
+func (m *moveService) ReceivePacked(stream incomingPart) error {
 	l := m.leaders
 	caller, err := callerOf(stream.Context())
 	if err != nil {
@@ -287,7 +296,7 @@ func (m *moveService) Receive(stream grpc.ClientStreamingServer[peerv1.ReceiveRe
 	if a == nil {
 		return status.Error(codes.Aborted, errGivenUp.Error())
 	}
-	last, err := receivePart(stream, a, ahead(begin, l.cluster.Clock().Time()))
+	last, err := l.arrivals.receivePart(stream, a, ahead(begin, l.cluster.Clock().Time()))
 	if !l.arrivals.finish(begin.GetQueue(), a, err == nil, last) {
 		if err == nil {
 			err = errGivenUp
@@ -295,7 +304,7 @@ func (m *moveService) Receive(stream grpc.ClientStreamingServer[peerv1.ReceiveRe
 		return status.Error(codes.Aborted, err.Error())
 	}
 	l.arrivals.review(l.cluster.State()) // review skipped a while it was busy
-	return stream.SendAndClose(&peerv1.ReceiveResponse{Run: a.run})
+	return stream.Send(&peerv1.ReceiveResponse{Run: a.run})
 }
 
 var errGivenUp = errors.New("the move was given up")
@@ -313,8 +322,9 @@ func ahead(m *peerv1.Begin, now time.Time) int64 {
 
 // receivePart reads one part of a queue and waits until it is durable. ahead is the clock skew in
 // milliseconds. last reports whether it was the final part.
-func receivePart(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1.ReceiveResponse], a *arrival, ahead int64) (last bool, err error) {
+func (s *arrivals) receivePart(stream incomingPart, a *arrival, ahead int64) (last bool, err error) {
 	var moved queue.MovedQueue
+	var bodies bodypack.Window // of the last offer
 	lanes := make(map[uint32]int)
 	for {
 		r, err := stream.Recv()
@@ -325,8 +335,16 @@ func receivePart(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1
 			return false, err
 		}
 		switch {
+		case r.GetOffer() != nil:
+			answer := new(peerv1.ReceiveResponse)
+			if bodies, answer.Has, err = findOffered(s.store, r.GetOffer()); err != nil {
+				return false, err
+			}
+			if err := stream.Send(answer); err != nil {
+				return false, err
+			}
 		case r.GetBlock() != nil:
-			k, err := receiveBlock(stream, r.GetBlock())
+			k, err := receiveBlock(stream, r.GetBlock(), &bodies)
 			if err != nil {
 				return false, err
 			}
@@ -381,7 +399,7 @@ func shiftTimes(records []byte, ms int64) {
 }
 
 // receiveBlock reads the data of a block.
-func receiveBlock(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1.ReceiveResponse], k *peerv1.Block) (*queue.MovedBlock, error) {
+func receiveBlock(stream incomingPart, k *peerv1.Block, bodies *bodypack.Window) (*queue.MovedBlock, error) {
 	if k.GetSize() > block.MaxRecordLen {
 		return nil, fmt.Errorf("%w: block of %d bytes at offset %d", block.ErrCorrupt, k.GetSize(), k.GetBase())
 	}
@@ -395,6 +413,10 @@ func receiveBlock(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv
 			return nil, fmt.Errorf("%w: %d bytes of %d at offset %d, and then something else", block.ErrCorrupt, len(records), k.GetSize(), k.GetBase())
 		}
 		records = append(records, r.GetData()...)
+	}
+	records, err := bodies.Unpack(records, k.GetMarks())
+	if err != nil {
+		return nil, err
 	}
 	return &queue.MovedBlock{Base: k.GetBase(), Count: k.GetCount(), Records: records, Gone: k.GetGone(),
 		Redelivered: k.GetRedelivered(), Failures: k.GetFailures()}, nil

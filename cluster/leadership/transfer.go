@@ -32,7 +32,7 @@ type transfer struct {
 	name     uint64    // random id of this attempt
 	pausedAt time.Time // when the queue was paused
 	parts    int
-	last     int64        // bytes of the last part
+	last     int64        // bytes of the last part, with the bodies that were left out
 	sent     int64        // bytes of all parts
 	copied   atomic.Int64 // messages sent so far; read by other goroutines
 }
@@ -78,11 +78,9 @@ func (t *transfer) send(ctx context.Context, last bool) error {
 
 // sendPart does the work of send. It resets timer whenever the target accepts a request.
 func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) error {
-	conn, err := t.leaders.network.Conn(t.to)
-	if err != nil {
-		return err
-	}
-	stream, err := peerv1.NewMoveServiceClient(conn).Receive(ctx)
+	// Clients wait for the last part, so it spends no round trip on an offer.
+	packed := !last && t.leaders.cluster.State().Knows(meta.FeaturePacking)
+	stream, err := t.open(ctx, packed)
 	if err != nil {
 		return err
 	}
@@ -103,14 +101,22 @@ func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) e
 	if err := put(&peerv1.ReceiveRequest{Begin: begin}); err != nil {
 		return err
 	}
+	blocks := blockSender{put: put}
+	if packed {
+		blocks.answer = func() (*peerv1.ReceiveResponse, error) { return t.named(stream.Recv()) }
+	}
 	if err := t.handoff.Send(ctx, func(k *queue.MovedBlock) error {
 		if len(k.Records) > 0 {
 			t.copied.Add(int64(k.Count))
 		}
-		return sendBlock(put, k)
+		return blocks.add(k)
 	}); err != nil {
 		return err
 	}
+	if err := blocks.flush(); err != nil {
+		return err
+	}
+	t.last += blocks.omitted
 	if last {
 		rest, err := t.handoff.Rest()
 		if err != nil {
@@ -120,26 +126,52 @@ func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) e
 			return err
 		}
 	}
-	r, err := stream.CloseAndRecv()
+	r, err := t.named(stream.CloseAndRecv())
 	if err != nil {
-		return fmt.Errorf("node %s: %s", t.leaders.cluster.NodeName(t.to), status.Convert(err).Message())
+		return err
 	}
 	t.toRun = r.GetRun()
 	return nil
 }
 
+// outgoingPart is the sender's end of Receive or ReceivePacked.
+type outgoingPart = grpc.GenericClientStream[peerv1.ReceiveRequest, peerv1.ReceiveResponse]
+
+func (t *transfer) open(ctx context.Context, packed bool) (*outgoingPart, error) {
+	conn, err := t.leaders.network.Conn(t.to)
+	if err != nil {
+		return nil, err
+	}
+	client, part := peerv1.NewMoveServiceClient(conn), new(outgoingPart)
+	if packed {
+		part.ClientStream, err = client.ReceivePacked(ctx)
+	} else {
+		part.ClientStream, err = client.Receive(ctx)
+	}
+	return part, err
+}
+
+// named passes on a response of the target, and adds the target's name to an error.
+func (t *transfer) named(r *peerv1.ReceiveResponse, err error) (*peerv1.ReceiveResponse, error) {
+	if err != nil {
+		return nil, fmt.Errorf("node %s: %s", t.leaders.cluster.NodeName(t.to), status.Convert(err).Message())
+	}
+	return r, nil
+}
+
 // reasonOf returns why a stream broke, which Send does not report.
-func reasonOf(stream grpc.ClientStreamingClient[peerv1.ReceiveRequest, peerv1.ReceiveResponse], err error) error {
+func reasonOf(stream *outgoingPart, err error) error {
 	if _, why := stream.CloseAndRecv(); why != nil {
 		return errors.New(status.Convert(why).Message())
 	}
 	return err
 }
 
-func sendBlock(put func(*peerv1.ReceiveRequest) error, k *queue.MovedBlock) error {
-	err := put(&peerv1.ReceiveRequest{Block: &peerv1.Block{Base: k.Base, Count: k.Count, Size: uint64(len(k.Records)), Gone: k.Gone,
-		Redelivered: k.Redelivered, Failures: k.Failures}})
-	for rest := k.Records; err == nil && len(rest) > 0; {
+// sendBlock sends k with the packed form of its records.
+func sendBlock(put func(*peerv1.ReceiveRequest) error, k *queue.MovedBlock, carried, marks []byte) error {
+	err := put(&peerv1.ReceiveRequest{Block: &peerv1.Block{Base: k.Base, Count: k.Count, Size: uint64(len(carried)), Gone: k.Gone,
+		Redelivered: k.Redelivered, Failures: k.Failures, Marks: marks}})
+	for rest := carried; err == nil && len(rest) > 0; {
 		n := min(len(rest), transferChunk)
 		err = put(&peerv1.ReceiveRequest{Data: rest[:n]})
 		rest = rest[n:]

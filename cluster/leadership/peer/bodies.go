@@ -1,6 +1,63 @@
 package peer
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+)
+
+// sentBodies lets a body that several queues share cross one direction of a link once. The last few
+// tails are recognized by their address, which needs no copy at either end, and other bodies by their
+// content.
+type sentBodies struct {
+	recent recentBodies
+	packer bodypack.Packer
+}
+
+// packPublish removes the bodies from p that the other node has.
+func (b *sentBodies) packPublish(p *peerv1.Publish, protocol uint32) {
+	p.Tail, p.TailAgain = b.recent.send(p.Tail)
+	if protocol >= packingProtocol {
+		p.Marks, p.TailMarks = b.pack(&p.Records, &p.Tail, p.Count)
+	}
+}
+
+// packDeliver is the like for a delivery.
+func (b *sentBodies) packDeliver(d *peerv1.Deliver, protocol uint32) {
+	d.Tail, d.TailAgain = b.recent.send(d.Tail)
+	if protocol >= packingProtocol {
+		d.Marks, d.TailMarks = b.pack(&d.Records, &d.Tail, d.Count)
+	}
+}
+
+func (b *sentBodies) pack(records, tail *[]byte, count uint32) (marks, tailMarks []byte) {
+	if !bodypack.Likely(len(*records)+len(*tail), int(count)) {
+		return nil, nil
+	}
+	var finder bodypack.Finder
+	*records, marks = b.packer.Pack(*records, finder.Append(nil, *records, 0))
+	*tail, tailMarks = b.packer.Pack(*tail, finder.Append(nil, *tail, 0))
+	return marks, tailMarks
+}
+
+// receivedBodies is the other end of sentBodies.
+type receivedBodies struct {
+	recent recentBodies
+	window bodypack.Window
+}
+
+// unpack puts back the bodies that were recognized by their content. It precedes recent.received.
+func (b *receivedBodies) unpack(records, tail *[]byte, marks, tailMarks []byte) (err error) {
+	if len(marks)+len(tailMarks) == 0 {
+		return nil
+	}
+	if *records, err = b.window.Unpack(*records, marks); err != nil {
+		return err
+	}
+	*tail, err = b.window.Unpack(*tail, tailMarks)
+	return err
+}
 
 // recentBodies lets a large body that several queues share cross a link once, and stay shared on
 // the other node. Both ends remember the last bodies of one direction, newest first, in the order of

@@ -43,7 +43,7 @@ type clientLink struct {
 
 	// Owned by the reader.
 	asm      assembler
-	bodies   recentBodies
+	bodies   receivedBodies
 	pieces   []queue.Piece
 	answered []answered
 	durable  []pendingSettlement

@@ -16,7 +16,8 @@ import (
 const (
 	oldestProtocol  = 1 // see legacy.go
 	sharingProtocol = 3 // see recentBodies
-	protocol        = 3
+	packingProtocol = 4 // see sentBodies
+	protocol        = 4
 )
 
 // failureOf returns the wire code for err.

@@ -225,7 +225,7 @@ type eventWriter struct {
 	o      *eventOutbox
 	mu     sync.Mutex
 	seq    interleaver[*peerv1.Event]
-	bodies recentBodies
+	bodies sentBodies
 	list   []outgoing // taken from the outbox; list[at:] is not encoded yet
 	at     int
 
@@ -408,9 +408,10 @@ func (w *eventWriter) send(m *peerv1.LinkResponse, wait bool) error {
 	if len(w.seq.late) > 0 {
 		w.out = w.seq.round(w.out)
 	}
+	m.ClearBodies = w.bodies.packer.Expire()
 	for _, e := range w.out {
 		if d := e.Deliver; d != nil && w.o.s.protocol >= sharingProtocol {
-			d.Tail, d.TailAgain = w.bodies.send(d.Tail)
+			w.bodies.packDeliver(d, w.o.s.protocol)
 		}
 	}
 	m.Events = w.out

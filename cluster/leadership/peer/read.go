@@ -33,6 +33,9 @@ func (s *clientLink) read() error {
 		if m.Read > 0 {
 			s.arrived(int(m.Read), true)
 		}
+		if m.ClearBodies {
+			s.bodies.window.Clear()
+		}
 		err = s.events(m.Events)
 		if small {
 			s.writes.release(s.writeNow)
@@ -159,9 +162,12 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 }
 
 func (s *clientLink) piece(d *peerv1.Deliver) (queue.Piece, error) {
+	if err := s.bodies.unpack(&d.Records, &d.Tail, d.Marks, d.TailMarks); err != nil {
+		return queue.Piece{}, err
+	}
 	tail, err := s.asm.body(d.Tail, d.TailBefore)
 	if err == nil && !d.TailBefore {
-		tail, err = s.bodies.received(tail, d.TailAgain)
+		tail, err = s.bodies.recent.received(tail, d.TailAgain)
 	}
 	if err == nil && d.Count == 0 {
 		err = fmt.Errorf("a delivery of no records to consumer %d", d.Consumer)

@@ -34,8 +34,8 @@ type serverLink struct {
 
 	// reading is held while a request is handled.
 	reading sync.Mutex
-	asm     assembler    // guarded by reading
-	bodies  recentBodies // guarded by reading
+	asm     assembler      // guarded by reading
+	bodies  receivedBodies // guarded by reading
 
 	mu       sync.Mutex // guards the fields below; no queue is called with it held
 	ended    bool       // no new operation may start
@@ -148,6 +148,9 @@ func (s *serverLink) handle(m *peerv1.LinkRequest, small bool) error {
 	if ended {
 		return errEnded
 	}
+	if m.ClearBodies {
+		s.bodies.window.Clear()
+	}
 	for _, o := range m.Operations {
 		if err := s.operate(o, small && len(m.Operations) <= inlineOperations); err != nil {
 			return fmt.Errorf("bad message from node %s: %w", s.node, err)
@@ -164,9 +167,12 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 	switch {
 	case o.Publish != nil:
 		m := o.Publish
+		if err := s.bodies.unpack(&m.Records, &m.Tail, m.Marks, m.TailMarks); err != nil {
+			return err
+		}
 		tail, err := s.asm.body(m.Tail, m.TailBefore)
 		if err == nil && !m.TailBefore {
-			tail, err = s.bodies.received(tail, m.TailAgain)
+			tail, err = s.bodies.recent.received(tail, m.TailAgain)
 		}
 		if err != nil {
 			return err

@@ -13,7 +13,7 @@ type operationWriter struct {
 	s      *clientLink
 	mu     sync.Mutex
 	seq    interleaver[*peerv1.Operation]
-	bodies recentBodies
+	bodies sentBodies
 	id     uint64 // last id assigned to a publication
 
 	list      []queuedOperation // taken from the link; list[at:] is not encoded yet
@@ -24,8 +24,9 @@ type operationWriter struct {
 	ops    []keyedOp
 	drafts []*draft
 	// each proxy's last operation, while others can be merged into it
-	last map[*remoteQueue]lastOp
-	out  []*peerv1.Operation
+	last  map[*remoteQueue]lastOp
+	out   []*peerv1.Operation
+	whole [][]byte // the records of the drafts before packing
 }
 
 type keyedOp struct {
@@ -283,17 +284,23 @@ func (w *operationWriter) send(wait bool) error {
 		drafts = nil
 		w.out = w.seq.round(w.out)
 	}
+	for _, d := range drafts {
+		w.whole = append(w.whole, d.op.Publish.Records)
+	}
+	m := &peerv1.LinkRequest{Operations: w.out, ClearBodies: w.bodies.packer.Expire()}
 	for _, o := range w.out {
 		if p := o.Publish; p != nil && w.s.protocol >= sharingProtocol {
-			p.Tail, p.TailAgain = w.bodies.send(p.Tail)
+			w.bodies.packPublish(p, w.s.protocol)
 		}
 	}
 	w.s.spoke.Store(true)
-	err := w.s.framer.send(&peerv1.LinkRequest{Operations: w.out}, wait)
+	err := w.s.framer.send(m, wait)
 	for i, d := range drafts {
+		d.op.Publish.Records = w.whole[i]
 		d.recycle()
-		drafts[i] = nil
+		drafts[i], w.whole[i] = nil, nil
 	}
+	w.whole = w.whole[:0]
 	clear(w.out)
 	w.out = w.out[:0]
 	return err

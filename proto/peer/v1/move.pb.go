@@ -161,6 +161,7 @@ type ReceiveRequest struct {
 	Lane          *Lane                  `protobuf:"bytes,4,opt,name=lane,proto3" json:"lane,omitempty"`
 	Keys          []byte                 `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"` // deduplication keys
 	End           *End                   `protobuf:"bytes,6,opt,name=end,proto3" json:"end,omitempty"`
+	Offer         *Offer                 `protobuf:"bytes,7,opt,name=offer,proto3" json:"offer,omitempty"` // only in ReceivePacked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +238,127 @@ func (x *ReceiveRequest) GetEnd() *End {
 	return nil
 }
 
+func (x *ReceiveRequest) GetOffer() *Offer {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
+}
+
+// Offer lists the shared bodies of the next blocks.
+type Offer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // random, for AES
+	Bodies        []*OfferedBody         `protobuf:"bytes,2,rep,name=bodies,proto3" json:"bodies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Offer) Reset() {
+	*x = Offer{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Offer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Offer) ProtoMessage() {}
+
+func (x *Offer) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Offer.ProtoReflect.Descriptor instead.
+func (*Offer) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Offer) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Offer) GetBodies() []*OfferedBody {
+	if x != nil {
+		return x.Bodies
+	}
+	return nil
+}
+
+// OfferedBody names a body, or a part of one, that the called node may have for another queue.
+type OfferedBody struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hash          uint64                 `protobuf:"fixed64,1,opt,name=hash,proto3" json:"hash,omitempty"` // XXH64
+	Size          uint32                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	Tag           []byte                 `protobuf:"bytes,3,opt,name=tag,proto3" json:"tag,omitempty"` // GMAC with the key of the offer, and a nonce of zeros
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferedBody) Reset() {
+	*x = OfferedBody{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferedBody) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferedBody) ProtoMessage() {}
+
+func (x *OfferedBody) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferedBody.ProtoReflect.Descriptor instead.
+func (*OfferedBody) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *OfferedBody) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *OfferedBody) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *OfferedBody) GetTag() []byte {
+	if x != nil {
+		return x.Tag
+	}
+	return nil
+}
+
 type Begin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -251,7 +373,7 @@ type Begin struct {
 
 func (x *Begin) Reset() {
 	*x = Begin{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[3]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -263,7 +385,7 @@ func (x *Begin) String() string {
 func (*Begin) ProtoMessage() {}
 
 func (x *Begin) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[3]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -276,7 +398,7 @@ func (x *Begin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Begin.ProtoReflect.Descriptor instead.
 func (*Begin) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{3}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Begin) GetQueue() uint64 {
@@ -331,13 +453,14 @@ type Block struct {
 	Gone          []uint64               `protobuf:"fixed64,4,rep,packed,name=gone,proto3" json:"gone,omitempty"`
 	Redelivered   []uint64               `protobuf:"fixed64,5,rep,packed,name=redelivered,proto3" json:"redelivered,omitempty"`
 	Failures      []uint64               `protobuf:"fixed64,6,rep,packed,name=failures,proto3" json:"failures,omitempty"` // index in the upper half, count in the lower
+	Marks         []byte                 `protobuf:"bytes,7,opt,name=marks,proto3" json:"marks,omitempty"`                // which bodies of the last offer the data lacks; see package bodypack
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[4]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -349,7 +472,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[4]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -362,7 +485,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{4}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Block) GetBase() uint64 {
@@ -407,6 +530,13 @@ func (x *Block) GetFailures() []uint64 {
 	return nil
 }
 
+func (x *Block) GetMarks() []byte {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
 // Lane describes a subqueue: the messages of one priority. Later lanes with the same number only
 // add to requeued.
 type Lane struct {
@@ -424,7 +554,7 @@ type Lane struct {
 
 func (x *Lane) Reset() {
 	*x = Lane{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[5]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +566,7 @@ func (x *Lane) String() string {
 func (*Lane) ProtoMessage() {}
 
 func (x *Lane) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[5]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +579,7 @@ func (x *Lane) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lane.ProtoReflect.Descriptor instead.
 func (*Lane) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{5}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Lane) GetNumber() uint32 {
@@ -522,7 +652,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[6]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -534,7 +664,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[6]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -547,7 +677,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{6}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *End) GetRedelivered() uint64 {
@@ -627,7 +757,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[7]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +769,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[7]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +782,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{7}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Refused) GetSender() uint64 {
@@ -678,14 +808,15 @@ func (x *Refused) GetNumbers() []uint64 {
 
 type ReceiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Run           uint64                 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"` // of the called node
+	Run           uint64                 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`        // of the called node
+	Has           []bool                 `protobuf:"varint,2,rep,packed,name=has,proto3" json:"has,omitempty"` // for each body of an offer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[8]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +828,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[8]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +841,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{8}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReceiveResponse) GetRun() uint64 {
@@ -718,6 +849,13 @@ func (x *ReceiveResponse) GetRun() uint64 {
 		return x.Run
 	}
 	return 0
+}
+
+func (x *ReceiveResponse) GetHas() []bool {
+	if x != nil {
+		return x.Has
+	}
+	return nil
 }
 
 type ForgetRequest struct {
@@ -730,7 +868,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[9]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +880,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[9]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +893,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{9}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ForgetRequest) GetQueue() uint64 {
@@ -780,7 +918,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[10]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -792,7 +930,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[10]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -805,7 +943,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{10}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{12}
 }
 
 type AwaitBegunRequest struct {
@@ -816,7 +954,7 @@ type AwaitBegunRequest struct {
 
 func (x *AwaitBegunRequest) Reset() {
 	*x = AwaitBegunRequest{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +966,7 @@ func (x *AwaitBegunRequest) String() string {
 func (*AwaitBegunRequest) ProtoMessage() {}
 
 func (x *AwaitBegunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[11]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +979,7 @@ func (x *AwaitBegunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitBegunRequest.ProtoReflect.Descriptor instead.
 func (*AwaitBegunRequest) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{11}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{13}
 }
 
 type AwaitBegunResponse struct {
@@ -852,7 +990,7 @@ type AwaitBegunResponse struct {
 
 func (x *AwaitBegunResponse) Reset() {
 	*x = AwaitBegunResponse{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +1002,7 @@ func (x *AwaitBegunResponse) String() string {
 func (*AwaitBegunResponse) ProtoMessage() {}
 
 func (x *AwaitBegunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[12]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +1015,7 @@ func (x *AwaitBegunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitBegunResponse.ProtoReflect.Descriptor instead.
 func (*AwaitBegunResponse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{12}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{14}
 }
 
 type RebalanceRequest struct {
@@ -895,7 +1033,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[13]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1045,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[13]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1058,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{13}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RebalanceRequest) GetVhostPattern() string {
@@ -975,7 +1113,7 @@ type RebalanceProgress struct {
 
 func (x *RebalanceProgress) Reset() {
 	*x = RebalanceProgress{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[14]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1125,7 @@ func (x *RebalanceProgress) String() string {
 func (*RebalanceProgress) ProtoMessage() {}
 
 func (x *RebalanceProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[14]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1138,7 @@ func (x *RebalanceProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceProgress.ProtoReflect.Descriptor instead.
 func (*RebalanceProgress) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{14}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RebalanceProgress) GetVhost() []byte {
@@ -1068,7 +1206,7 @@ type SurveyRequest struct {
 
 func (x *SurveyRequest) Reset() {
 	*x = SurveyRequest{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[15]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1218,7 @@ func (x *SurveyRequest) String() string {
 func (*SurveyRequest) ProtoMessage() {}
 
 func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[15]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1231,7 @@ func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyRequest.ProtoReflect.Descriptor instead.
 func (*SurveyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{15}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SurveyRequest) GetQueues() bool {
@@ -1113,7 +1251,7 @@ type SurveyResponse struct {
 
 func (x *SurveyResponse) Reset() {
 	*x = SurveyResponse{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[16]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1263,7 @@ func (x *SurveyResponse) String() string {
 func (*SurveyResponse) ProtoMessage() {}
 
 func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[16]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1276,7 @@ func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyResponse.ProtoReflect.Descriptor instead.
 func (*SurveyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{16}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SurveyResponse) GetQueues() map[uint64]*QueueUse {
@@ -1165,7 +1303,7 @@ type QueueUse struct {
 
 func (x *QueueUse) Reset() {
 	*x = QueueUse{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[17]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1177,7 +1315,7 @@ func (x *QueueUse) String() string {
 func (*QueueUse) ProtoMessage() {}
 
 func (x *QueueUse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[17]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1190,7 +1328,7 @@ func (x *QueueUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueUse.ProtoReflect.Descriptor instead.
 func (*QueueUse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{17}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueueUse) GetMessages() uint64 {
@@ -1216,7 +1354,7 @@ type GroupVoters struct {
 
 func (x *GroupVoters) Reset() {
 	*x = GroupVoters{}
-	mi := &file_proto_peer_v1_move_proto_msgTypes[18]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1366,7 @@ func (x *GroupVoters) String() string {
 func (*GroupVoters) ProtoMessage() {}
 
 func (x *GroupVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_move_proto_msgTypes[18]
+	mi := &file_proto_peer_v1_move_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1379,7 @@ func (x *GroupVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupVoters.ProtoReflect.Descriptor instead.
 func (*GroupVoters) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{18}
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GroupVoters) GetNodes() []string {
@@ -1263,28 +1401,37 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\aclassic\x18\x04 \x01(\bR\aclassic\x12\x18\n" +
 	"\aregroup\x18\x05 \x01(\bR\aregroup\x12\x12\n" +
 	"\x04seal\x18\x06 \x01(\x04R\x04seal\"\x0e\n" +
-	"\fMoveResponse\"\xe7\x01\n" +
+	"\fMoveResponse\"\x95\x02\n" +
 	"\x0eReceiveRequest\x12,\n" +
 	"\x05begin\x18\x01 \x01(\v2\x16.brokerd.peer.v1.BeginR\x05begin\x12,\n" +
 	"\x05block\x18\x02 \x01(\v2\x16.brokerd.peer.v1.BlockR\x05block\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12)\n" +
 	"\x04lane\x18\x04 \x01(\v2\x15.brokerd.peer.v1.LaneR\x04lane\x12\x12\n" +
 	"\x04keys\x18\x05 \x01(\fR\x04keys\x12&\n" +
-	"\x03end\x18\x06 \x01(\v2\x14.brokerd.peer.v1.EndR\x03end\"\x8f\x01\n" +
+	"\x03end\x18\x06 \x01(\v2\x14.brokerd.peer.v1.EndR\x03end\x12,\n" +
+	"\x05offer\x18\a \x01(\v2\x16.brokerd.peer.v1.OfferR\x05offer\"O\n" +
+	"\x05Offer\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x124\n" +
+	"\x06bodies\x18\x02 \x03(\v2\x1c.brokerd.peer.v1.OfferedBodyR\x06bodies\"G\n" +
+	"\vOfferedBody\x12\x12\n" +
+	"\x04hash\x18\x01 \x01(\x06R\x04hash\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\rR\x04size\x12\x10\n" +
+	"\x03tag\x18\x03 \x01(\fR\x03tag\"\x8f\x01\n" +
 	"\x05Begin\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x18\n" +
 	"\adurable\x18\x03 \x01(\bR\adurable\x12\x18\n" +
 	"\aarrival\x18\x04 \x01(\x04R\aarrival\x12\x18\n" +
 	"\afurther\x18\x05 \x01(\bR\afurther\x12\x10\n" +
-	"\x03now\x18\x06 \x01(\x03R\x03now\"\x97\x01\n" +
+	"\x03now\x18\x06 \x01(\x03R\x03now\"\xad\x01\n" +
 	"\x05Block\x12\x12\n" +
 	"\x04base\x18\x01 \x01(\x04R\x04base\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04gone\x18\x04 \x03(\x06R\x04gone\x12 \n" +
 	"\vredelivered\x18\x05 \x03(\x06R\vredelivered\x12\x1a\n" +
-	"\bfailures\x18\x06 \x03(\x06R\bfailures\"\xa8\x01\n" +
+	"\bfailures\x18\x06 \x03(\x06R\bfailures\x12\x14\n" +
+	"\x05marks\x18\a \x01(\fR\x05marks\"\xa8\x01\n" +
 	"\x04Lane\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x14\n" +
@@ -1309,9 +1456,10 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06sender\x18\x01 \x01(\x06R\x06sender\x12\x18\n" +
 	"\ahighest\x18\x02 \x01(\x04R\ahighest\x12\x18\n" +
-	"\anumbers\x18\x03 \x03(\x04R\anumbers\"#\n" +
+	"\anumbers\x18\x03 \x03(\x04R\anumbers\"5\n" +
 	"\x0fReceiveResponse\x12\x10\n" +
-	"\x03run\x18\x01 \x01(\x04R\x03run\"?\n" +
+	"\x03run\x18\x01 \x01(\x04R\x03run\x12\x10\n" +
+	"\x03has\x18\x02 \x03(\bR\x03has\"?\n" +
 	"\rForgetRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x18\n" +
 	"\aarrival\x18\x02 \x01(\x04R\aarrival\"\x10\n" +
@@ -1348,10 +1496,11 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"#\n" +
 	"\vGroupVoters\x12\x14\n" +
-	"\x05nodes\x18\x01 \x03(\tR\x05nodes2\xe5\x03\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes2\xbd\x04\n" +
 	"\vMoveService\x12C\n" +
 	"\x04Move\x12\x1c.brokerd.peer.v1.MoveRequest\x1a\x1d.brokerd.peer.v1.MoveResponse\x12N\n" +
-	"\aReceive\x12\x1f.brokerd.peer.v1.ReceiveRequest\x1a .brokerd.peer.v1.ReceiveResponse(\x01\x12I\n" +
+	"\aReceive\x12\x1f.brokerd.peer.v1.ReceiveRequest\x1a .brokerd.peer.v1.ReceiveResponse(\x01\x12V\n" +
+	"\rReceivePacked\x12\x1f.brokerd.peer.v1.ReceiveRequest\x1a .brokerd.peer.v1.ReceiveResponse(\x010\x01\x12I\n" +
 	"\x06Forget\x12\x1e.brokerd.peer.v1.ForgetRequest\x1a\x1f.brokerd.peer.v1.ForgetResponse\x12U\n" +
 	"\n" +
 	"AwaitBegun\x12\".brokerd.peer.v1.AwaitBegunRequest\x1a#.brokerd.peer.v1.AwaitBegunResponse\x12T\n" +
@@ -1370,59 +1519,65 @@ func file_proto_peer_v1_move_proto_rawDescGZIP() []byte {
 	return file_proto_peer_v1_move_proto_rawDescData
 }
 
-var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_proto_peer_v1_move_proto_goTypes = []any{
 	(*MoveRequest)(nil),        // 0: brokerd.peer.v1.MoveRequest
 	(*MoveResponse)(nil),       // 1: brokerd.peer.v1.MoveResponse
 	(*ReceiveRequest)(nil),     // 2: brokerd.peer.v1.ReceiveRequest
-	(*Begin)(nil),              // 3: brokerd.peer.v1.Begin
-	(*Block)(nil),              // 4: brokerd.peer.v1.Block
-	(*Lane)(nil),               // 5: brokerd.peer.v1.Lane
-	(*End)(nil),                // 6: brokerd.peer.v1.End
-	(*Refused)(nil),            // 7: brokerd.peer.v1.Refused
-	(*ReceiveResponse)(nil),    // 8: brokerd.peer.v1.ReceiveResponse
-	(*ForgetRequest)(nil),      // 9: brokerd.peer.v1.ForgetRequest
-	(*ForgetResponse)(nil),     // 10: brokerd.peer.v1.ForgetResponse
-	(*AwaitBegunRequest)(nil),  // 11: brokerd.peer.v1.AwaitBegunRequest
-	(*AwaitBegunResponse)(nil), // 12: brokerd.peer.v1.AwaitBegunResponse
-	(*RebalanceRequest)(nil),   // 13: brokerd.peer.v1.RebalanceRequest
-	(*RebalanceProgress)(nil),  // 14: brokerd.peer.v1.RebalanceProgress
-	(*SurveyRequest)(nil),      // 15: brokerd.peer.v1.SurveyRequest
-	(*SurveyResponse)(nil),     // 16: brokerd.peer.v1.SurveyResponse
-	(*QueueUse)(nil),           // 17: brokerd.peer.v1.QueueUse
-	(*GroupVoters)(nil),        // 18: brokerd.peer.v1.GroupVoters
-	nil,                        // 19: brokerd.peer.v1.End.StreamsEntry
-	nil,                        // 20: brokerd.peer.v1.SurveyResponse.QueuesEntry
-	nil,                        // 21: brokerd.peer.v1.SurveyResponse.GroupsEntry
+	(*Offer)(nil),              // 3: brokerd.peer.v1.Offer
+	(*OfferedBody)(nil),        // 4: brokerd.peer.v1.OfferedBody
+	(*Begin)(nil),              // 5: brokerd.peer.v1.Begin
+	(*Block)(nil),              // 6: brokerd.peer.v1.Block
+	(*Lane)(nil),               // 7: brokerd.peer.v1.Lane
+	(*End)(nil),                // 8: brokerd.peer.v1.End
+	(*Refused)(nil),            // 9: brokerd.peer.v1.Refused
+	(*ReceiveResponse)(nil),    // 10: brokerd.peer.v1.ReceiveResponse
+	(*ForgetRequest)(nil),      // 11: brokerd.peer.v1.ForgetRequest
+	(*ForgetResponse)(nil),     // 12: brokerd.peer.v1.ForgetResponse
+	(*AwaitBegunRequest)(nil),  // 13: brokerd.peer.v1.AwaitBegunRequest
+	(*AwaitBegunResponse)(nil), // 14: brokerd.peer.v1.AwaitBegunResponse
+	(*RebalanceRequest)(nil),   // 15: brokerd.peer.v1.RebalanceRequest
+	(*RebalanceProgress)(nil),  // 16: brokerd.peer.v1.RebalanceProgress
+	(*SurveyRequest)(nil),      // 17: brokerd.peer.v1.SurveyRequest
+	(*SurveyResponse)(nil),     // 18: brokerd.peer.v1.SurveyResponse
+	(*QueueUse)(nil),           // 19: brokerd.peer.v1.QueueUse
+	(*GroupVoters)(nil),        // 20: brokerd.peer.v1.GroupVoters
+	nil,                        // 21: brokerd.peer.v1.End.StreamsEntry
+	nil,                        // 22: brokerd.peer.v1.SurveyResponse.QueuesEntry
+	nil,                        // 23: brokerd.peer.v1.SurveyResponse.GroupsEntry
 }
 var file_proto_peer_v1_move_proto_depIdxs = []int32{
-	3,  // 0: brokerd.peer.v1.ReceiveRequest.begin:type_name -> brokerd.peer.v1.Begin
-	4,  // 1: brokerd.peer.v1.ReceiveRequest.block:type_name -> brokerd.peer.v1.Block
-	5,  // 2: brokerd.peer.v1.ReceiveRequest.lane:type_name -> brokerd.peer.v1.Lane
-	6,  // 3: brokerd.peer.v1.ReceiveRequest.end:type_name -> brokerd.peer.v1.End
-	7,  // 4: brokerd.peer.v1.End.refused:type_name -> brokerd.peer.v1.Refused
-	19, // 5: brokerd.peer.v1.End.streams:type_name -> brokerd.peer.v1.End.StreamsEntry
-	20, // 6: brokerd.peer.v1.SurveyResponse.queues:type_name -> brokerd.peer.v1.SurveyResponse.QueuesEntry
-	21, // 7: brokerd.peer.v1.SurveyResponse.groups:type_name -> brokerd.peer.v1.SurveyResponse.GroupsEntry
-	17, // 8: brokerd.peer.v1.SurveyResponse.QueuesEntry.value:type_name -> brokerd.peer.v1.QueueUse
-	18, // 9: brokerd.peer.v1.SurveyResponse.GroupsEntry.value:type_name -> brokerd.peer.v1.GroupVoters
-	0,  // 10: brokerd.peer.v1.MoveService.Move:input_type -> brokerd.peer.v1.MoveRequest
-	2,  // 11: brokerd.peer.v1.MoveService.Receive:input_type -> brokerd.peer.v1.ReceiveRequest
-	9,  // 12: brokerd.peer.v1.MoveService.Forget:input_type -> brokerd.peer.v1.ForgetRequest
-	11, // 13: brokerd.peer.v1.MoveService.AwaitBegun:input_type -> brokerd.peer.v1.AwaitBegunRequest
-	13, // 14: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
-	15, // 15: brokerd.peer.v1.MoveService.Survey:input_type -> brokerd.peer.v1.SurveyRequest
-	1,  // 16: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
-	8,  // 17: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
-	10, // 18: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
-	12, // 19: brokerd.peer.v1.MoveService.AwaitBegun:output_type -> brokerd.peer.v1.AwaitBegunResponse
-	14, // 20: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
-	16, // 21: brokerd.peer.v1.MoveService.Survey:output_type -> brokerd.peer.v1.SurveyResponse
-	16, // [16:22] is the sub-list for method output_type
-	10, // [10:16] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	5,  // 0: brokerd.peer.v1.ReceiveRequest.begin:type_name -> brokerd.peer.v1.Begin
+	6,  // 1: brokerd.peer.v1.ReceiveRequest.block:type_name -> brokerd.peer.v1.Block
+	7,  // 2: brokerd.peer.v1.ReceiveRequest.lane:type_name -> brokerd.peer.v1.Lane
+	8,  // 3: brokerd.peer.v1.ReceiveRequest.end:type_name -> brokerd.peer.v1.End
+	3,  // 4: brokerd.peer.v1.ReceiveRequest.offer:type_name -> brokerd.peer.v1.Offer
+	4,  // 5: brokerd.peer.v1.Offer.bodies:type_name -> brokerd.peer.v1.OfferedBody
+	9,  // 6: brokerd.peer.v1.End.refused:type_name -> brokerd.peer.v1.Refused
+	21, // 7: brokerd.peer.v1.End.streams:type_name -> brokerd.peer.v1.End.StreamsEntry
+	22, // 8: brokerd.peer.v1.SurveyResponse.queues:type_name -> brokerd.peer.v1.SurveyResponse.QueuesEntry
+	23, // 9: brokerd.peer.v1.SurveyResponse.groups:type_name -> brokerd.peer.v1.SurveyResponse.GroupsEntry
+	19, // 10: brokerd.peer.v1.SurveyResponse.QueuesEntry.value:type_name -> brokerd.peer.v1.QueueUse
+	20, // 11: brokerd.peer.v1.SurveyResponse.GroupsEntry.value:type_name -> brokerd.peer.v1.GroupVoters
+	0,  // 12: brokerd.peer.v1.MoveService.Move:input_type -> brokerd.peer.v1.MoveRequest
+	2,  // 13: brokerd.peer.v1.MoveService.Receive:input_type -> brokerd.peer.v1.ReceiveRequest
+	2,  // 14: brokerd.peer.v1.MoveService.ReceivePacked:input_type -> brokerd.peer.v1.ReceiveRequest
+	11, // 15: brokerd.peer.v1.MoveService.Forget:input_type -> brokerd.peer.v1.ForgetRequest
+	13, // 16: brokerd.peer.v1.MoveService.AwaitBegun:input_type -> brokerd.peer.v1.AwaitBegunRequest
+	15, // 17: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
+	17, // 18: brokerd.peer.v1.MoveService.Survey:input_type -> brokerd.peer.v1.SurveyRequest
+	1,  // 19: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
+	10, // 20: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
+	10, // 21: brokerd.peer.v1.MoveService.ReceivePacked:output_type -> brokerd.peer.v1.ReceiveResponse
+	12, // 22: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
+	14, // 23: brokerd.peer.v1.MoveService.AwaitBegun:output_type -> brokerd.peer.v1.AwaitBegunResponse
+	16, // 24: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
+	18, // 25: brokerd.peer.v1.MoveService.Survey:output_type -> brokerd.peer.v1.SurveyResponse
+	19, // [19:26] is the sub-list for method output_type
+	12, // [12:19] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_move_proto_init() }
@@ -1436,7 +1591,7 @@ func file_proto_peer_v1_move_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_move_proto_rawDesc), len(file_proto_peer_v1_move_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

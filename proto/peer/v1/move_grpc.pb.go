@@ -22,12 +22,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	MoveService_Move_FullMethodName       = "/brokerd.peer.v1.MoveService/Move"
-	MoveService_Receive_FullMethodName    = "/brokerd.peer.v1.MoveService/Receive"
-	MoveService_Forget_FullMethodName     = "/brokerd.peer.v1.MoveService/Forget"
-	MoveService_AwaitBegun_FullMethodName = "/brokerd.peer.v1.MoveService/AwaitBegun"
-	MoveService_Rebalance_FullMethodName  = "/brokerd.peer.v1.MoveService/Rebalance"
-	MoveService_Survey_FullMethodName     = "/brokerd.peer.v1.MoveService/Survey"
+	MoveService_Move_FullMethodName          = "/brokerd.peer.v1.MoveService/Move"
+	MoveService_Receive_FullMethodName       = "/brokerd.peer.v1.MoveService/Receive"
+	MoveService_ReceivePacked_FullMethodName = "/brokerd.peer.v1.MoveService/ReceivePacked"
+	MoveService_Forget_FullMethodName        = "/brokerd.peer.v1.MoveService/Forget"
+	MoveService_AwaitBegun_FullMethodName    = "/brokerd.peer.v1.MoveService/AwaitBegun"
+	MoveService_Rebalance_FullMethodName     = "/brokerd.peer.v1.MoveService/Rebalance"
+	MoveService_Survey_FullMethodName        = "/brokerd.peer.v1.MoveService/Survey"
 )
 
 // MoveServiceClient is the client API for MoveService service.
@@ -42,6 +43,8 @@ type MoveServiceClient interface {
 	// last part includes End. The called node keeps the copy until the metadata decides the move or
 	// Forget is called. Protocol 1 nodes accept only a single part, with each block once.
 	Receive(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ReceiveRequest, ReceiveResponse], error)
+	// ReceivePacked is Receive with a response to each offer. It requires metadata command version 19.
+	ReceivePacked(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReceiveRequest, ReceiveResponse], error)
 	// Forget cancels a move to the called node.
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error)
 	// AwaitBegun returns when the queues that moved to the called node have stopped waiting for their
@@ -85,6 +88,19 @@ func (c *moveServiceClient) Receive(ctx context.Context, opts ...grpc.CallOption
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type MoveService_ReceiveClient = grpc.ClientStreamingClient[ReceiveRequest, ReceiveResponse]
 
+func (c *moveServiceClient) ReceivePacked(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReceiveRequest, ReceiveResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &MoveService_ServiceDesc.Streams[1], MoveService_ReceivePacked_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReceiveRequest, ReceiveResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type MoveService_ReceivePackedClient = grpc.BidiStreamingClient[ReceiveRequest, ReceiveResponse]
+
 func (c *moveServiceClient) Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ForgetResponse)
@@ -107,7 +123,7 @@ func (c *moveServiceClient) AwaitBegun(ctx context.Context, in *AwaitBegunReques
 
 func (c *moveServiceClient) Rebalance(ctx context.Context, in *RebalanceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RebalanceProgress], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &MoveService_ServiceDesc.Streams[1], MoveService_Rebalance_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &MoveService_ServiceDesc.Streams[2], MoveService_Rebalance_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -146,6 +162,8 @@ type MoveServiceServer interface {
 	// last part includes End. The called node keeps the copy until the metadata decides the move or
 	// Forget is called. Protocol 1 nodes accept only a single part, with each block once.
 	Receive(grpc.ClientStreamingServer[ReceiveRequest, ReceiveResponse]) error
+	// ReceivePacked is Receive with a response to each offer. It requires metadata command version 19.
+	ReceivePacked(grpc.BidiStreamingServer[ReceiveRequest, ReceiveResponse]) error
 	// Forget cancels a move to the called node.
 	Forget(context.Context, *ForgetRequest) (*ForgetResponse, error)
 	// AwaitBegun returns when the queues that moved to the called node have stopped waiting for their
@@ -171,6 +189,9 @@ func (UnimplementedMoveServiceServer) Move(context.Context, *MoveRequest) (*Move
 }
 func (UnimplementedMoveServiceServer) Receive(grpc.ClientStreamingServer[ReceiveRequest, ReceiveResponse]) error {
 	return status.Error(codes.Unimplemented, "method Receive not implemented")
+}
+func (UnimplementedMoveServiceServer) ReceivePacked(grpc.BidiStreamingServer[ReceiveRequest, ReceiveResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReceivePacked not implemented")
 }
 func (UnimplementedMoveServiceServer) Forget(context.Context, *ForgetRequest) (*ForgetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Forget not implemented")
@@ -229,6 +250,13 @@ func _MoveService_Receive_Handler(srv interface{}, stream grpc.ServerStream) err
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type MoveService_ReceiveServer = grpc.ClientStreamingServer[ReceiveRequest, ReceiveResponse]
+
+func _MoveService_ReceivePacked_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(MoveServiceServer).ReceivePacked(&grpc.GenericServerStream[ReceiveRequest, ReceiveResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type MoveService_ReceivePackedServer = grpc.BidiStreamingServer[ReceiveRequest, ReceiveResponse]
 
 func _MoveService_Forget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ForgetRequest)
@@ -323,6 +351,12 @@ var MoveService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Receive",
 			Handler:       _MoveService_Receive_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "ReceivePacked",
+			Handler:       _MoveService_ReceivePacked_Handler,
+			ServerStreams: true,
 			ClientStreams: true,
 		},
 		{

@@ -483,6 +483,7 @@ func (x *FindConsumerResponse) GetMore() []bool {
 type LinkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operations    []*Operation           `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"`
+	ClearBodies   bool                   `protobuf:"varint,2,opt,name=clear_bodies,json=clearBodies,proto3" json:"clear_bodies,omitempty"` // from protocol 4: no marks refer to earlier frames any more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -524,19 +525,27 @@ func (x *LinkRequest) GetOperations() []*Operation {
 	return nil
 }
 
+func (x *LinkRequest) GetClearBodies() bool {
+	if x != nil {
+		return x.ClearBodies
+	}
+	return false
+}
+
 // LinkResponse is a batch of events and answers. An empty one is a heartbeat. A refusal refers to a
 // publication that is listed in done in this or a later response.
 type LinkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	Refusals      []*Refusal             `protobuf:"bytes,2,rep,name=refusals,proto3" json:"refusals,omitempty"`
-	Done          []uint64               `protobuf:"varint,3,rep,packed,name=done,proto3" json:"done,omitempty"`           // publications that are confirmed or refused
-	Released      []uint64               `protobuf:"varint,4,rep,packed,name=released,proto3" json:"released,omitempty"`   // publications whose flow-control budget is returned
-	Settled       []uint64               `protobuf:"varint,5,rep,packed,name=settled,proto3" json:"settled,omitempty"`     // settlements that are durable or have failed
-	Unkept        []uint64               `protobuf:"varint,6,rep,packed,name=unkept,proto3" json:"unkept,omitempty"`       // those in done that were not stored; the sender must keep them
-	Unsettled     []uint64               `protobuf:"varint,7,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"` // those in settled that a restart may undo
-	Read          uint64                 `protobuf:"varint,8,opt,name=read,proto3" json:"read,omitempty"`                  // bytes of published records read since the last response
-	Behind        []uint64               `protobuf:"varint,9,rep,packed,name=behind,proto3" json:"behind,omitempty"`       // those in released whose queue's consumers are far behind
+	Done          []uint64               `protobuf:"varint,3,rep,packed,name=done,proto3" json:"done,omitempty"`                            // publications that are confirmed or refused
+	Released      []uint64               `protobuf:"varint,4,rep,packed,name=released,proto3" json:"released,omitempty"`                    // publications whose flow-control budget is returned
+	Settled       []uint64               `protobuf:"varint,5,rep,packed,name=settled,proto3" json:"settled,omitempty"`                      // settlements that are durable or have failed
+	Unkept        []uint64               `protobuf:"varint,6,rep,packed,name=unkept,proto3" json:"unkept,omitempty"`                        // those in done that were not stored; the sender must keep them
+	Unsettled     []uint64               `protobuf:"varint,7,rep,packed,name=unsettled,proto3" json:"unsettled,omitempty"`                  // those in settled that a restart may undo
+	Read          uint64                 `protobuf:"varint,8,opt,name=read,proto3" json:"read,omitempty"`                                   // bytes of published records read since the last response
+	Behind        []uint64               `protobuf:"varint,9,rep,packed,name=behind,proto3" json:"behind,omitempty"`                        // those in released whose queue's consumers are far behind
+	ClearBodies   bool                   `protobuf:"varint,10,opt,name=clear_bodies,json=clearBodies,proto3" json:"clear_bodies,omitempty"` // as in LinkRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -632,6 +641,13 @@ func (x *LinkResponse) GetBehind() []uint64 {
 		return x.Behind
 	}
 	return nil
+}
+
+func (x *LinkResponse) GetClearBodies() bool {
+	if x != nil {
+		return x.ClearBodies
+	}
+	return false
 }
 
 // Operation has exactly one field set. A oneof would cost an extra allocation per operation.
@@ -983,7 +999,9 @@ type Publish struct {
 	Reign      uint64                 `protobuf:"varint,11,opt,name=reign,proto3" json:"reign,omitempty"`                            // the epoch, as in Call
 	TailAgain  uint32                 `protobuf:"varint,12,opt,name=tail_again,json=tailAgain,proto3" json:"tail_again,omitempty"`   // from protocol 3: the tail is the nth last that was sent in this direction
 	// No client waits for done, so a classic queue may answer before its write. Older nodes ignore it.
-	Unawaited     bool `protobuf:"varint,13,opt,name=unawaited,proto3" json:"unawaited,omitempty"`
+	Unawaited     bool   `protobuf:"varint,13,opt,name=unawaited,proto3" json:"unawaited,omitempty"`
+	Marks         []byte `protobuf:"bytes,14,opt,name=marks,proto3" json:"marks,omitempty"`                          // from protocol 4: the shared bodies of records; see package bodypack
+	TailMarks     []byte `protobuf:"bytes,15,opt,name=tail_marks,json=tailMarks,proto3" json:"tail_marks,omitempty"` // likewise for tail
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1107,6 +1125,20 @@ func (x *Publish) GetUnawaited() bool {
 		return x.Unawaited
 	}
 	return false
+}
+
+func (x *Publish) GetMarks() []byte {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+func (x *Publish) GetTailMarks() []byte {
+	if x != nil {
+		return x.TailMarks
+	}
+	return nil
 }
 
 // Origin numbers the messages of one sender, so that the queue accepts each once even if it is
@@ -2085,6 +2117,8 @@ type Deliver struct {
 	TailBefore    bool                   `protobuf:"varint,8,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"`
 	TailAgain     uint32                 `protobuf:"varint,9,opt,name=tail_again,json=tailAgain,proto3" json:"tail_again,omitempty"` // as in Publish
 	Attempts      uint32                 `protobuf:"varint,10,opt,name=attempts,proto3" json:"attempts,omitempty"`                   // see queue.Piece; older releases do not send it
+	Marks         []byte                 `protobuf:"bytes,11,opt,name=marks,proto3" json:"marks,omitempty"`                          // as in Publish
+	TailMarks     []byte                 `protobuf:"bytes,12,opt,name=tail_marks,json=tailMarks,proto3" json:"tail_marks,omitempty"` // as in Publish
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2187,6 +2221,20 @@ func (x *Deliver) GetAttempts() uint32 {
 		return x.Attempts
 	}
 	return 0
+}
+
+func (x *Deliver) GetMarks() []byte {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+func (x *Deliver) GetTailMarks() []byte {
+	if x != nil {
+		return x.TailMarks
+	}
+	return nil
 }
 
 // Cancelled ends a consumer because its queue was deleted or has another leader.
@@ -3732,11 +3780,12 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x04more\x18\x03 \x03(\fR\x04more\"@\n" +
 	"\x14FindConsumerResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
-	"\x04more\x18\x02 \x03(\bR\x04more\"I\n" +
+	"\x04more\x18\x02 \x03(\bR\x04more\"l\n" +
 	"\vLinkRequest\x12:\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x1a.brokerd.peer.v1.OperationR\n" +
-	"operations\"\xa0\x02\n" +
+	"operations\x12!\n" +
+	"\fclear_bodies\x18\x02 \x01(\bR\vclearBodies\"\xc3\x02\n" +
 	"\fLinkResponse\x12.\n" +
 	"\x06events\x18\x01 \x03(\v2\x16.brokerd.peer.v1.EventR\x06events\x124\n" +
 	"\brefusals\x18\x02 \x03(\v2\x18.brokerd.peer.v1.RefusalR\brefusals\x12\x12\n" +
@@ -3746,7 +3795,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06unkept\x18\x06 \x03(\x04R\x06unkept\x12\x1c\n" +
 	"\tunsettled\x18\a \x03(\x04R\tunsettled\x12\x12\n" +
 	"\x04read\x18\b \x01(\x04R\x04read\x12\x16\n" +
-	"\x06behind\x18\t \x03(\x04R\x06behind\"\x8a\x03\n" +
+	"\x06behind\x18\t \x03(\x04R\x06behind\x12!\n" +
+	"\fclear_bodies\x18\n" +
+	" \x01(\bR\vclearBodies\"\x8a\x03\n" +
 	"\tOperation\x12,\n" +
 	"\x05hello\x18\x01 \x01(\v2\x16.brokerd.peer.v1.HelloR\x05hello\x122\n" +
 	"\apublish\x18\x02 \x01(\v2\x18.brokerd.peer.v1.PublishR\apublish\x12/\n" +
@@ -3774,7 +3825,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\fprotocol_max\x18\x02 \x01(\rR\vprotocolMax\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\"%\n" +
 	"\aWelcome\x12\x1a\n" +
-	"\bprotocol\x18\x01 \x01(\rR\bprotocol\"\xe6\x02\n" +
+	"\bprotocol\x18\x01 \x01(\rR\bprotocol\"\x9b\x03\n" +
 	"\aPublish\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x14\n" +
@@ -3791,7 +3842,10 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05reign\x18\v \x01(\x04R\x05reign\x12\x1d\n" +
 	"\n" +
 	"tail_again\x18\f \x01(\rR\ttailAgain\x12\x1c\n" +
-	"\tunawaited\x18\r \x01(\bR\tunawaited\"\xa8\x01\n" +
+	"\tunawaited\x18\r \x01(\bR\tunawaited\x12\x14\n" +
+	"\x05marks\x18\x0e \x01(\fR\x05marks\x12\x1d\n" +
+	"\n" +
+	"tail_marks\x18\x0f \x01(\fR\ttailMarks\"\xa8\x01\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x14\n" +
@@ -3881,7 +3935,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tconsumers\x18\x03 \x01(\x03R\tconsumers\x12\x1a\n" +
 	"\bresident\x18\x04 \x01(\x03R\bresident\x12\x18\n" +
 	"\aletters\x18\x05 \x01(\x03R\aletters\x12\x18\n" +
-	"\adelayed\x18\x06 \x01(\x03R\adelayed\"\x99\x02\n" +
+	"\adelayed\x18\x06 \x01(\x03R\adelayed\"\xce\x02\n" +
 	"\aDeliver\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x14\n" +
@@ -3895,7 +3949,10 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"tail_again\x18\t \x01(\rR\ttailAgain\x12\x1a\n" +
 	"\battempts\x18\n" +
-	" \x01(\rR\battempts\"[\n" +
+	" \x01(\rR\battempts\x12\x14\n" +
+	"\x05marks\x18\v \x01(\fR\x05marks\x12\x1d\n" +
+	"\n" +
+	"tail_marks\x18\f \x01(\fR\ttailMarks\"[\n" +
 	"\tCancelled\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\x04R\aapplied\x12\x18\n" +

@@ -163,6 +163,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 		if fits := min(len(b)-n, p.window-p.size); fits > 0 {
 			p.packets = append(p.packets, packet{bytes.Clone(b[n : n+fits]), c.due(), c.lose(fits)})
 			p.size, n = p.size+fits, n+fits
+			c.route.bytes += fits
 			p.reader.wakeAt(p.packets[0].due)
 		}
 		if n == len(b) {

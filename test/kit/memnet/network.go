@@ -29,6 +29,7 @@ type route struct {
 	delay  time.Duration
 	healed chan struct{} // nil unless the route is cut
 	loss   *loss         // nil unless it loses large packets
+	bytes  int           // written so far
 }
 
 // New returns a network without faults.
@@ -93,6 +94,13 @@ func (n *Network) Cut(a, b netip.Addr) {
 			})
 		}
 	}
+}
+
+// Carried returns the bytes that two hosts have written to each other.
+func (n *Network) Carried(a, b netip.Addr) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.route(a, b).bytes
 }
 
 // Slow adds a delay to each direction between two hosts, until Heal.

@@ -187,6 +187,9 @@ func (c *Cluster) Isolate(n *Node) {
 	}
 }
 
+// Carried returns the bytes that two nodes have sent each other.
+func (c *Cluster) Carried(a, b *Node) int { return c.simulated().Carried(a.host, b.host) }
+
 // Slow delays each direction between two nodes, until Heal.
 func (c *Cluster) Slow(a, b *Node, delay time.Duration) { c.simulated().Slow(a.host, b.host, delay) }
 
