@@ -48,7 +48,13 @@ func (s *Service) Serve(call adminv1.StandbyService_ReplicateServer, member bool
 	if err != nil {
 		return err
 	}
-	out, err := encode(a, first.GetReadsCargo())
+	latest := gobForm
+	if r.Unpacks {
+		latest = packedForm
+	} else if first.GetReadsCargo() {
+		latest = cargoForm
+	}
+	out, err := encode(a, latest)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,9 @@ import (
 	"io"
 	"maps"
 	"slices"
+
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // The cargo of a request or reply is its messages. gob would copy them several times on each side, so
@@ -15,12 +18,37 @@ import (
 //
 //	cargoMark | the other fields | the lengths of the cargo's pieces | the pieces
 //
-// No gob begins with cargoMark. A release that does not know the form therefore refuses it.
+// If queues share bodies, the pieces have each of those once (package bodypack):
+//
+//	packedMark | the other fields | the lengths of the pieces | their marks | the pieces
+//
+// No gob begins with either byte. A release that does not know the form therefore refuses it.
 const (
-	cargoMark = 0x80
+	cargoMark  = 0x80
+	packedMark = 0x81
 	// maxPiece exceeds the largest message.
 	maxPiece = 1 << 30
 )
+
+// form is the latest encoding that a receiver can read.
+type form int
+
+const (
+	gobForm form = iota
+	cargoForm
+	packedForm
+)
+
+// formFor returns the form for nodes that know the features for which knows is true.
+func formFor(knows func(meta.Feature) bool) form {
+	switch {
+	case knows(meta.FeaturePacking):
+		return packedForm
+	case knows(meta.FeatureCargo):
+		return cargoForm
+	}
+	return gobForm
+}
 
 // carrier is a request or a reply.
 type carrier interface {
@@ -74,33 +102,74 @@ func (c content) appendCargo(list []*[]byte) []*[]byte {
 // encoded is a request or reply as it travels. It shares the memory of the messages.
 type encoded [][]byte
 
-// encode uses plain gob unless apart is set. No other goroutine may use the cargo of v meanwhile.
-func encode(v carrier, apart bool) (encoded, error) {
+// encode uses the given form or an earlier one. No other goroutine may use the cargo of v meanwhile.
+func encode(v carrier, latest form) (encoded, error) {
 	var head bytes.Buffer
 	fields := gob.NewEncoder(&head)
 	var cargo []*[]byte
-	if apart {
+	if latest >= cargoForm {
 		cargo = v.cargo()
 	}
 	if len(cargo) == 0 {
 		err := fields.Encode(v)
 		return encoded{head.Bytes()}, err
 	}
-	out, lengths := make(encoded, 1+len(cargo)), make([]uint32, len(cargo))
+	pieces := make([][]byte, len(cargo))
 	for i, piece := range cargo {
-		out[1+i], lengths[i] = *piece, uint32(len(*piece))
-		*piece = nil
+		pieces[i], *piece = *piece, nil
 	}
-	head.WriteByte(cargoMark)
-	err := fields.Encode(v)
-	if err == nil {
-		err = fields.Encode(lengths)
+	defer func() {
+		for i, piece := range cargo {
+			*piece = pieces[i]
+		}
+	}()
+	out := append(encoded{nil}, pieces...)
+	var marks [][]byte
+	if latest >= packedForm {
+		marks = pack(out[1:])
 	}
-	for i, piece := range cargo {
-		*piece = out[1+i]
+	lengths := make([]uint32, len(pieces))
+	for i, piece := range out[1:] {
+		lengths[i] = uint32(len(piece))
+	}
+	first, values := byte(cargoMark), []any{v, lengths}
+	if marks != nil {
+		first, values = packedMark, append(values, marks)
+	}
+	head.WriteByte(first)
+	for _, value := range values {
+		if err := fields.Encode(value); err != nil {
+			return nil, err
+		}
 	}
 	out[0] = head.Bytes()
-	return out, err
+	return out, nil
+}
+
+// pack replaces the pieces that repeat a shared body. It returns the marks of all, or nil if none does.
+func pack(pieces [][]byte) [][]byte {
+	packer := bodypack.Packer{Window: bodypack.Borrowing()}
+	marks, repeats := make([][]byte, len(pieces)), false
+	var finder bodypack.Finder
+	for i, piece := range pieces {
+		if isTail := len(piece) == finder.Rest; !isTail {
+			finder.Rest = 0
+		}
+		pieces[i], marks[i] = packer.Pack(piece, finder.Append(nil, piece, 0))
+		repeats = repeats || len(pieces[i]) < len(piece)
+	}
+	if !repeats {
+		return nil
+	}
+	return marks
+}
+
+// cargoSize returns the bytes of the messages in v, with each copy of a shared body.
+func cargoSize(v carrier) (n int) {
+	for _, piece := range v.cargo() {
+		n += len(*piece)
+	}
+	return n
 }
 
 func (e encoded) size() (n int) {
@@ -132,7 +201,7 @@ func (e encoded) send(offset uint64, to func([]byte) error) error {
 
 var errCargo = errors.New("its messages do not match its other fields")
 
-// decode reads either form.
+// decode reads any form.
 func decode(from io.Reader, v carrier) error {
 	r := bufio.NewReader(from) // gob does not read ahead in this
 	first, err := r.Peek(1)
@@ -140,7 +209,8 @@ func decode(from io.Reader, v carrier) error {
 		return err
 	}
 	fields := gob.NewDecoder(r)
-	if first[0] != cargoMark {
+	packed := first[0] == packedMark
+	if first[0] != cargoMark && !packed {
 		return fields.Decode(v)
 	}
 	_, _ = r.Discard(1) // it is buffered
@@ -151,10 +221,17 @@ func decode(from io.Reader, v carrier) error {
 	if err := fields.Decode(&lengths); err != nil {
 		return err
 	}
+	marks := make([][]byte, len(lengths))
+	if packed {
+		if err := fields.Decode(&marks); err != nil {
+			return err
+		}
+	}
 	cargo := v.cargo()
-	if len(cargo) != len(lengths) {
+	if len(cargo) != len(lengths) || len(cargo) != len(marks) {
 		return errCargo
 	}
+	bodies := bodypack.Borrowing()
 	for i, n := range lengths {
 		if n > maxPiece {
 			return errCargo
@@ -163,6 +240,9 @@ func decode(from io.Reader, v carrier) error {
 			*cargo[i] = make([]byte, n)
 		}
 		if _, err := io.ReadFull(r, *cargo[i]); err != nil {
+			return err
+		}
+		if *cargo[i], err = bodies.Unpack(*cargo[i], marks[i]); err != nil {
 			return err
 		}
 	}

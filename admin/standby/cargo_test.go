@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
@@ -22,8 +23,9 @@ func TestCargoTravelsApart(t *testing.T) {
 		2: {Content: content{Stream: &streamUpdate{Runs: []stream.Run{{Records: body[1:]}}}}},
 		3: {Content: content{Store: &mqttstore.Update{Retained: []mqttstore.Retained{{Topic: "gone"}, {Record: body[2:]}}}}},
 	}}
-	for _, apart := range []bool{false, true} {
-		out, err := encode(sent, apart)
+	for _, latest := range []form{gobForm, cargoForm, packedForm} {
+		apart := latest >= cargoForm
+		out, err := encode(sent, latest)
 		testmust.Succeed(t, err)
 		if copied := len(out[0]) > pieceLen; copied == apart {
 			t.Errorf("apart is %v, and gob has encoded %d bytes", apart, len(out[0]))
@@ -44,6 +46,45 @@ func TestCargoTravelsApart(t *testing.T) {
 			if decode(bytes.NewReader(wire[:len(wire)-1]), new(request)) == nil {
 				t.Error("a truncated request was read")
 			}
+		}
+	}
+}
+
+func TestCargoHasASharedBodyOnce(t *testing.T) {
+	t.Parallel()
+	const queues = 3
+	message := &block.Record{Flags: block.Copied, Body: bytes.Repeat([]byte("abc"), pieceLen)}
+	record := block.AppendRecord(nil, message)
+	sent := &reply{Part: part{Updates: map[uint64]*update{}}}
+	for id := range uint64(queues) {
+		blocks := []queue.SavedBlock{{Records: record}, {Records: record[:block.PrefixLen], Tail: message.Body}}
+		sent.Part.Updates[id] = &update{Content: content{Queue: &queue.Update{Blocks: blocks}}}
+	}
+	for latest, want := range map[form]int{cargoForm: 2 * queues, packedForm: 1} {
+		out, err := encode(sent, latest)
+		testmust.Succeed(t, err)
+		if got := out.size() / len(message.Body); got != want {
+			t.Errorf("form %d has the body %d times, want %d", latest, got, want)
+		}
+		got := new(reply)
+		if err := decode(bytes.NewReader(slices.Concat(out...)), got); err != nil || !reflect.DeepEqual(got, sent) {
+			t.Errorf("in form %d the reply differs; error %v", latest, err)
+		}
+	}
+}
+
+func TestPaceDoesNotCountOnSharing(t *testing.T) {
+	t.Parallel()
+	const copies = 40
+	for rate, want := range map[int]int{1 << 30: roundBytes, firstStep / 2: firstStep} {
+		var p pace
+		for range 10 {
+			size := p.budget() / copies
+			p.note(&reply{Round: roundReply{Parts: map[string]*part{"n": nil}},
+				size: size, unpacked: p.budget(), travel: time.Duration(size) * time.Second / time.Duration(rate)})
+		}
+		if p.budget() != want {
+			t.Errorf("a step of %d bytes at %d a second, want %d", p.budget(), rate, want)
 		}
 	}
 }

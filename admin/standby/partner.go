@@ -92,7 +92,8 @@ func (p *partner) send(ctx context.Context, r *request) (a *reply, err error) {
 		r.Round.Budget, r.Round.Room = min(r.Round.Budget, p.pace.budget()), p.s.room()
 		defer func() { p.pace.note(a) }()
 	}
-	if a, err = call(ctx, p.conn, r, p.version >= meta.FeatureCargo); err != nil {
+	latest := formFor(func(f meta.Feature) bool { return p.version >= f })
+	if a, err = call(ctx, p.conn, r, latest); err != nil {
 		p.close()
 		return nil, err
 	}

@@ -65,6 +65,8 @@ type request struct {
 	Tenants     map[string]tenant // by the sender's names
 	WentBack    bool              // the receiver has, so what it lacks was not deleted
 	Definitions meta.Delta
+
+	Unpacks bool // the caller can read a reply in packedForm
 }
 
 type reply struct {
@@ -83,8 +85,9 @@ type reply struct {
 	Unfinished            string // why there is more to restore
 
 	// The receiver notes these.
-	size   int
-	travel time.Duration // from the first byte to the last
+	size     int
+	unpacked int           // see cargoSize
+	travel   time.Duration // from the first byte to the last
 }
 
 // greeting is what a cluster tells the other one about itself.

@@ -177,6 +177,8 @@ func (n *session) begin(ctx context.Context, ask *roundRequest) error {
 	list := n.filter(func(src *source) bool { return src.queue == nil || src.queue.Dirty() || ask.Halted != 0 })
 	// Each queue gets an equal share first, so that a backlog does not hold up the others.
 	for first := true; len(list) > 0 && (first || n.share(1) > 0); first = false {
+		// The budget may not reach all. Backlogs that advance in step have their shared bodies in one reply.
+		slices.SortStableFunc(list, func(a, b *source) int { return cmp.Compare(a.streak, b.streak) })
 		share := max(n.share(len(list)), block.TargetLen)
 		if err := each(list, n.readers, func(src *source) error {
 			if src.holding != nil && time.Since(n.began) > commitTime {

@@ -19,6 +19,8 @@ type source struct {
 	queue   *queue.Feed
 	stream  *streamFeed
 	store   *mqttstore.Feed
+	// streak is the bytes that were read of the queue since it was last caught up or refused.
+	streak int
 
 	// The rest describes the current round.
 	update       update
@@ -121,6 +123,10 @@ func (src *source) begin(pins *queue.Pins, rest bool, limit int) (n int) {
 	if src.read = true; src.queue != nil {
 		src.queue.Admit = src.admit
 		n, src.behind, err = src.queue.Read(limit)
+		src.streak += n
+		if !src.more() {
+			src.streak = 0 // a refused block needs a chance to be the first of a round
+		}
 	} else if src.stream != nil {
 		src.stream.begin()
 	}

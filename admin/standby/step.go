@@ -35,10 +35,16 @@ func (p *pace) note(a *reply) {
 		step = min(step/2, firstStep)
 	case a.travel > stepTime:
 		step /= 2
-	case a.travel < stepTime/2 && 2*a.size*len(a.Round.Parts) >= step: // one node may have half used its share
+	case a.unpackedTravel() < stepTime/2 && 2*max(a.size, a.unpacked)*len(a.Round.Parts) >= step: // one node may have half used its share
 		step *= 2
 	}
 	p.step = min(max(step, minStep), roundBytes)
+}
+
+// unpackedTravel estimates how long a would have travelled if its queues shared no body. The next round
+// may be such a one.
+func (a *reply) unpackedTravel() time.Duration {
+	return time.Duration(float64(a.travel) * max(float64(a.unpacked)/float64(max(a.size, 1)), 1))
 }
 
 // room returns the bytes of large blocks that a round may bring to this node.

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -45,9 +44,11 @@ func (p *pipe) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// call sends a request to a node of either cluster. apart says that the node can read cargo.
-func call(ctx context.Context, conn grpc.ClientConnInterface, r *request, apart bool) (*reply, error) {
-	out, err := encode(r, apart)
+// call sends a request to a node of either cluster, which can read the given form.
+func call(ctx context.Context, conn grpc.ClientConnInterface, r *request, latest form) (*reply, error) {
+	own := *r // other calls may send r too
+	own.Unpacks = true
+	out, err := encode(&own, latest)
 	if err != nil {
 		return nil, err
 	}
@@ -78,6 +79,7 @@ func call(ctx context.Context, conn grpc.ClientConnInterface, r *request, apart 
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	a.size, a.travel = in.size, time.Since(in.began)
+	a.unpacked = cargoSize(a)
 	return a, nil
 }
 
@@ -136,7 +138,7 @@ func (s *Service) askMember(ctx context.Context, node string, r *request) (a *re
 			}()
 		})
 	} else if conn := s.connTo(node); conn != nil {
-		a, err = call(ctx, conn, r, s.broker.State().Knows(meta.FeatureCargo))
+		a, err = call(ctx, conn, r, formFor(s.broker.State().Knows))
 	} else {
 		err = errors.New("it cannot be reached")
 	}

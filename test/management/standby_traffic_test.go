@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testnet"
@@ -45,6 +47,36 @@ func TestBacklogIsCopiedOnce(t *testing.T) {
 			b.expect(kind, bodies...)
 		}
 		b.equal("the end of the stream", b.queue("stream").GetStream().GetNextOffset(), len(bodies))
+	})
+}
+
+// A round has room for only some of the queues, so they must advance in step.
+func TestStandbyGetsFewCopiesOfASharedBody(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		const queues, messages, size = 40, 16, 128 << 10
+		// With more memory a node reads several queues at a time, and the count depends on the scheduler.
+		oneReader := func(c *config.Config) { c.Memory.Limit = 400 << 20 }
+		a, b := startSource(t, 3, oneReader), startSite(t, 1)
+		for i := range queues {
+			a.declare(fmt.Sprint(i), "classic", amqp.Table{"x-queue-leader-locator": "client-local"})
+			a.must(a.channel().QueueBind(fmt.Sprint(i), "", "amq.fanout", false, nil))
+		}
+		var bodies []string
+		for i := range messages {
+			bodies = append(bodies, noise(i, size))
+			a.publish("amq.fanout", "", bodies[i], amqp.Publishing{})
+		}
+		// The copies of a body fill more than one round, and the first rounds are smaller.
+		copies := float64(traffic(a, b, func() { b.follow(a) })) / (messages * size)
+		t.Logf("each body was sent %.1f times", copies)
+		if copies > 3 {
+			t.Error("want at most 3")
+		}
+		b.takeOver(a)
+		for i := range queues {
+			b.expect(fmt.Sprint(i), bodies...)
+		}
 	})
 }
 
