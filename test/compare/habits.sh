@@ -4,7 +4,8 @@
 #   test/compare/habits.sh [-w] [RUNS [SECONDS [PATTERN]]]     default: 1 run of 3 seconds of each habit with each type of queue
 #
 # -w replaces the table of the habits in docs/performance.md, and their summary in README.md.
-# PATTERN selects rows, such as "^atomic" or ":classic". BROKERS may name one broker. CPU time and disk bytes are per step, and include the setup.
+# PATTERN selects rows, such as "^atomic", ":classic" or ":mqtt". BROKERS may name one broker, and WORKERS is the number of clients (9).
+# CPU time and disk bytes are per step, and include the setup.
 . "$(dirname "$0")/common.sh"
 . test/compare/figures.sh
 . test/compare/lab.sh
@@ -28,8 +29,9 @@ commit=$(git rev-parse --short HEAD)
 
 names=()
 declare -A titles
-while IFS='|' read -r habit title; do
-	for name in "$habit":{classic,quorum}; do
+while IFS='|' read -r habit kinds title; do
+	for kind in $kinds; do
+		name=$habit:$kind
 		[[ ! $name =~ $pattern ]] || names+=("$name") titles[$name]=$title
 	done
 done < <("$work/habits")
@@ -43,15 +45,16 @@ spent() {
 
 # measure ROW BROKER: adds the results of a run to files in $work.
 measure() {
-	local before result
+	local before result kind=${1#*:}
 	echo "$SECONDS s: measuring $1 on $2" >&2
 	before=$(spent)
-	result=$(timeout $((seconds + 90)) "$work/habits" -for "${seconds}s" -type "${1#*:}" "${1%:*}" amqp://10.78.{1,2,3}.2)
+	result=$(timeout $((seconds + 90)) "$work/habits" -for "${seconds}s" -workers "${WORKERS:-9}" -type "${kind/mqtt/classic}" "${1%:*}" amqp://10.78.{1,2,3}.2)
 	echo "$result $before $(spent)" | awk -v to="$work/$1.$2." -v size="$work/$1.size" '{
 		print $1 >>(to "rate"); print $2 >>(to "p99"); printf "%.0f\n", $4 / $3 >size
 		printf "%.0f\n", ($7 - $5) / $3 >>(to "cpu"); printf "%.0f\n", ($8 - $6) / $3 >>(to "bytes") }'
 }
 
+[[ ${names[*]} != *:mqtt* ]] || with_mqtt=1
 make_hosts
 for _ in $(seq "$runs"); do
 	for broker in $brokers; do
@@ -73,8 +76,10 @@ table() {
 summary() {
 	[[ $brokers == *brokerd* && $brokers == *RabbitMQ* ]] || return 0
 	for name in "${names[@]}"; do
+		kind="with ${name#*:} queues"
+		[[ $name != *:mqtt ]] || kind="by MQTT"
 		cells "$(figure "$name" brokerd rate)" "$(figure "$name" RabbitMQ rate)" "$(figure "$name" brokerd cpu)" "$(figure "$name" RabbitMQ cpu)" \
-			"${titles[$name]}, with ${name#*:} queues" "$(skipped "$name")"
+			"${titles[$name]}, $kind" "$(skipped "$name")"
 	done | awk -F ' *[|] *' '
 		{ rate += log($2 / $3); cpu += log($5 / $4); skips += $7 != "" }
 		NR == 1 || $2 / $3 < worst { worst = $2 / $3; row = $6 }

@@ -72,11 +72,12 @@ remove_hosts() {
 	cleanup
 }
 
-# start_hosts brokerd|RabbitMQ: a new cluster. Clients reach host N at 10.78.N.2.
+# start_hosts brokerd|RabbitMQ: a new cluster. Clients reach host N at 10.78.N.2. If with_mqtt is set, the nodes also serve MQTT.
 start_hosts() {
 	local n data
 	printf '%s\n' "loopback_users = none" "cluster_formation.peer_discovery_backend = classic_config" \
 		cluster_formation.classic_config.nodes.{"1 = rabbit@host1","2 = rabbit@host2","3 = rabbit@host3"} >"$work/rabbitmq.conf"
+	echo "[${with_mqtt:+rabbitmq_mqtt}]." >"$work/plugins"
 	(umask 077 && echo brokers-are-compared >"$work/.erlang.cookie")
 	local erlang=(env HOME="$work" LANG=C.UTF-8 PATH="${rabbit%/*}:$rabbit_prefix/bin:$PATH" RABBITMQ_CONF_ENV_FILE="$work/env"
 		RABBITMQ_CONFIG_FILE="$work/rabbitmq.conf" RABBITMQ_ENABLED_PLUGINS_FILE="$work/plugins")
@@ -84,7 +85,7 @@ start_hosts() {
 		data=$work/host$n/data
 		if [[ $1 == brokerd ]]; then
 			start_on $n env BROKERD_CLUSTER_SECRET=brokers-are-compared BROKERD_LOOPBACK_USERS=nobody "$work/brokerd" --data-dir "$data" --node-name host$n \
-				--amqp-listen :5672 --cluster-listen 10.77.0.$n:7672 --cluster-initial 10.77.0.1:7672,10.77.0.2:7672,10.77.0.3:7672
+				--amqp-listen :5672 ${with_mqtt:+--mqtt-listen :1883} --cluster-listen 10.77.0.$n:7672 --cluster-initial 10.77.0.1:7672,10.77.0.2:7672,10.77.0.3:7672
 			nodes+=($!)
 		else
 			start_on $n "${erlang[@]}" epmd

@@ -12,6 +12,8 @@ import (
 // app is one application, with a connection and a durable queue.
 type app struct {
 	uri        string
+	nextURI    string // of another node
+	device     device
 	conn       *amqp.Connection
 	ch         *amqp.Channel // without confirms
 	safe       *amqp.Channel // with confirms
@@ -21,8 +23,8 @@ type app struct {
 
 // newApp declares the queue of application n through one node, and connects it to the same or another.
 func newApp(n int, uris []string) *app {
-	a := &app{uri: uris[n%len(uris)], queue: "habit-" + crand.Text()}
-	home := must(amqp.Dial(uris[n/len(uris)%len(uris)]))
+	a := &app{uri: uris[n%len(uris)], nextURI: uris[(n+1)%len(uris)], queue: "habit-" + crand.Text()}
+	home := must(amqp.Dial(uris[(2*n+n/len(uris))%len(uris)]))
 	a.declare(must(home.Channel()))
 	succeed(home.Close())
 	a.conn = must(amqp.Dial(a.uri))
@@ -47,22 +49,26 @@ var noise = func() []byte {
 var published atomic.Int64
 
 // job returns a message whose size is least, doubled up to four times.
-func job(least int) amqp.Publishing {
-	size := least << rand.IntN(5)
+func job(least int) amqp.Publishing { return message(least << rand.IntN(5)) }
+
+func message(size int) amqp.Publishing {
 	published.Add(int64(size))
 	return amqp.Publishing{DeliveryMode: amqp.Persistent, CorrelationId: crand.Text(), Body: noise[rand.IntN(len(noise)-size):][:size]}
 }
 
-const smallJob, largeJob = 200, 200 << 10
+const smallJob, largeJob, document = 200, 200 << 10, 100 << 10
 
 // post publishes a small job and waits for nothing.
 func (a *app) post(ch *amqp.Channel) { succeed(ch.Publish("", a.queue, false, false, job(smallJob))) }
 
 // store publishes n jobs and waits for their confirms.
-func (a *app) store(n, least int) {
+func (a *app) store(n, least int) { a.storeEach(n, job, least) }
+
+// storeEach is store for the messages that build returns for a size.
+func (a *app) storeEach(n int, build func(int) amqp.Publishing, size int) {
 	confirms := make([]*amqp.DeferredConfirmation, n)
 	for i := range confirms {
-		confirms[i] = must(a.safe.PublishWithDeferredConfirm("", a.queue, false, false, job(least)))
+		confirms[i] = must(a.safe.PublishWithDeferredConfirm("", a.queue, false, false, build(size)))
 	}
 	for _, c := range confirms {
 		if !c.Wait() {

@@ -78,4 +78,23 @@ var habits = []habit{
 		a.store(1, largeJob)
 		a.finish()
 	}},
+	{"documents", "confirmed bodies of 100 KiB behind a short backlog", func(a *app) {
+		a.storeEach(2, message, document)
+		a.subscribe(1)
+	}, func(a *app) {
+		a.storeEach(1, message, document)
+		a.finish()
+	}},
+}
+
+// deviceHabits use MQTT, where the broker chooses the type of any queue.
+var deviceHabits = []habit{
+	{"session", "QoS 1 to a persistent session on another node", func(a *app) {
+		a.connectDevice()
+		a.follow()
+	}, func(a *app) {
+		a.report(false)
+		<-a.device.received
+	}},
+	{"retained", "a retained message with QoS 1", (*app).connectDevice, func(a *app) { a.report(true) }},
 }

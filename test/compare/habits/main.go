@@ -1,4 +1,5 @@
 // Command habits repeats what applications do besides steady publishing, on any broker of AMQP 0-9-1.
+// The habits of devices also need MQTT on port 1883.
 //
 //	habits [FLAG...] HABIT URI...
 //
@@ -26,24 +27,28 @@ func main() {
 	flag.Parse()
 	if flag.NArg() == 0 {
 		for _, h := range habits {
-			fmt.Printf("%s|%s\n", h.name, h.title)
+			fmt.Printf("%s|classic quorum|%s\n", h.name, h.title)
+		}
+		for _, h := range deviceHabits {
+			fmt.Printf("%s|mqtt|%s\n", h.name, h.title)
 		}
 		return
 	}
-	i := slices.IndexFunc(habits, func(h habit) bool { return h.name == flag.Arg(0) })
+	all := slices.Concat(habits, deviceHabits)
+	i := slices.IndexFunc(all, func(h habit) bool { return h.name == flag.Arg(0) })
 	if i < 0 || flag.NArg() < 2 || *workers < 1 || *duration <= 0 {
 		log.Fatal("usage: habits [FLAG...] HABIT URI...")
 	}
 	var apps []*app
 	for n := range *workers {
 		a := newApp(n, flag.Args()[1:])
-		if prepare := habits[i].prepare; prepare != nil {
+		if prepare := all[i].prepare; prepare != nil {
 			prepare(a)
 		}
 		apps = append(apps, a)
 	}
 	began := time.Now()
-	took := repeat(apps, habits[i].step, began.Add(*duration))
+	took := repeat(apps, all[i].step, began.Add(*duration))
 	fmt.Printf("%.1f %d %d %d\n", float64(len(took))/time.Since(began).Seconds(), took[len(took)*99/100].Microseconds(), len(took), published.Load())
 	for _, a := range apps {
 		must(a.ch.QueueDelete(a.queue, false, false, false))
