@@ -8,7 +8,12 @@ figure() { touch "$work/$1.$2.$3" && median <"$work/$1.$2.$3"; }
 shown() { if [[ -s $work/$1.$2.$3 ]]; then rounded "$(figure "$1" "$2" "$3")" "${4:-1}"; else echo -; fi; }
 pair() { echo "$(shown "$1" brokerd "${@:2}") / $(shown "$1" RabbitMQ "${@:2}")"; }
 faster() { rounded "$(figure "$1" brokerd rate)" "$(figure "$1" RabbitMQ rate)"; }
-cheaper() { if [[ -s $work/$1.RabbitMQ.cpu ]]; then rounded "$(figure "$1" RabbitMQ cpu)" "$(figure "$1" brokerd cpu)"; else echo -; fi; }
+
+# cheaper ROW [WHAT]: how many times less brokerd takes, by default of CPU time.
+cheaper() {
+	local what=${2:-cpu}
+	if [[ -s $work/$1.RabbitMQ.$what ]]; then rounded "$(figure "$1" RabbitMQ "$what")" "$(figure "$1" brokerd "$what")"; else echo -; fi
+}
 
 # spread ROW BROKER [WHAT [DIVISOR]]: a figure, by default the rate, with the range of the runs. spreads is for both brokers.
 spread() {

@@ -15,17 +15,7 @@ runs=${1:-1} seconds=${2:-3} pattern=${3:-} brokers=${BROKERS:-brokerd RabbitMQ}
 [[ $runs:$seconds:$brokers =~ ^[1-9][0-9]*:[1-9][0-9]*:((brokerd|RabbitMQ) ?)+$ ]] ||
 	{ echo "usage: [BROKERS=brokerd|RabbitMQ] $0 [-w] [RUNS [SECONDS [PATTERN]]]" >&2 && exit 64; }
 
-if [[ -z ${HOSTS_BUILT:-} ]]; then # the namespace reaches no registry
-	((EUID == 0)) || { echo "the hosts need root" >&2 && exit 77; }
-	[[ $brokers != *RabbitMQ* ]] || need_rabbit
-	build
-	go build -o "$work/" ./test/compare/habits
-	go build -C test/compare/hosts -o "$work/" .
-	HOSTS_BUILT=$work unshare --net --mount test/compare/habits.sh "${arguments[@]}"
-	exit
-fi
-ln -s "$HOSTS_BUILT"/{brokerd,brokerctl,hosts,habits} "$work"
-commit=$(git rev-parse --short HEAD)
+enter_lab habits
 
 names=()
 declare -A titles
@@ -36,12 +26,6 @@ while IFS='|' read -r habit kinds title; do
 	done
 done < <("$work/habits")
 ((${#names[@]})) || { echo "no row matches $pattern" >&2 && exit 64; }
-
-# spent prints the microseconds of CPU time and the written bytes of all nodes so far.
-spent() {
-	for p in "${nodes[@]}"; do cat "/proc/$p"/{stat,io}; done |
-		awk 'NF > 15 {cpu += $14 + $15} $1 == "write_bytes:" {bytes += $2} END {printf "%.0f %.0f\n", cpu * 1e4, bytes}'
-}
 
 # measure ROW BROKER: adds the results of a run to files in $work.
 measure() {

@@ -41,16 +41,7 @@ for name in "${names[@]}"; do
 	[[ -n ${loads[$name]:-} ]] || { echo "no row \"$name\": give some of: ${!loads[*]}" >&2 && exit 64; }
 done
 
-if [[ -z ${HOSTS_BUILT:-} ]]; then # the namespace reaches no registry
-	((EUID == 0)) || { echo "the hosts need root" >&2 && exit 77; }
-	[[ $brokers != *RabbitMQ* ]] || need_rabbit
-	build
-	go build -C test/compare/hosts -o "$work/" .
-	HOSTS_BUILT=$work unshare --net --mount test/compare/hosts.sh "${arguments[@]}"
-	exit
-fi
-ln -s "$HOSTS_BUILT"/{brokerd,brokerctl,hosts} "$work"
-commit=$(git rev-parse --short HEAD)
+enter_lab
 uris=(--uri=amqp://guest:guest@10.78.{1,2,3}.2)
 
 # load ROW FLAG...: a run, with its output in $work/report.

@@ -1,9 +1,25 @@
-# Three hosts like rented machines, for hosts.sh. Each has a network namespace, and ext4 on a disk of 1 ms, 3,000 operations and 125 MiB a second.
-# A round trip between them takes about 1 ms, and clients reach them without delay. Source it after common.sh, as root, in network and mount
-# namespaces of its own, with the program of the folder hosts in $work. The disks sync nothing, so they say nothing about durability.
-# shellcheck shell=bash disable=SC2154 # common.sh sets the variables
+# Three hosts like rented machines, for hosts.sh and others. Each has a network namespace, and ext4 on a disk of 1 ms, 3,000 operations and 125 MiB a second.
+# A round trip between them takes about 1 ms, and clients reach them without delay. Source it after common.sh, and call enter_lab first.
+# The disks sync nothing, so they say nothing about durability.
+# shellcheck shell=bash disable=SC2034,SC2154 # the scripts and common.sh use and set the variables
 nodes=() # the pids of the running cluster
 started=() # those, and their helpers
+
+# enter_lab [GENERATOR]: builds the programs, with the load generator of that folder, and runs the script again with its $arguments in network
+# and mount namespaces of its own. It returns only there, with the programs in $work.
+enter_lab() {
+	if [[ -z ${HOSTS_BUILT:-} ]]; then # the namespace reaches no registry
+		((EUID == 0)) || { echo "the hosts need root" >&2 && exit 77; }
+		[[ $brokers != *RabbitMQ* ]] || need_rabbit
+		build
+		(($# == 0)) || go build -o "$work/" "./test/compare/$1"
+		go build -C test/compare/hosts -o "$work/" .
+		HOSTS_BUILT=$work unshare --net --mount "test/compare/${0##*/}" "${arguments[@]}"
+		exit
+	fi
+	ln -s "$HOSTS_BUILT"/* "$work"
+	commit=$(git rev-parse --short HEAD)
+}
 
 # on HOST COMMAND...: runs it in the network of host 1, 2 or 3. start_on does so in the background.
 on() { nsenter --net="$work/net$1" "${@:2}"; }
@@ -102,6 +118,12 @@ start_hosts() {
 		for n in 1 2 3; do nodes+=("$(<"$work/host$n/data/pid")"); done
 	fi
 	sleep 2
+}
+
+# spent prints the microseconds of CPU time and the written bytes of all nodes so far.
+spent() {
+	for p in "${nodes[@]}"; do cat "/proc/$p"/{stat,io}; done |
+		awk 'NF > 15 {cpu += $14 + $15} $1 == "write_bytes:" {bytes += $2} END {printf "%.0f %.0f\n", cpu * 1e4, bytes}'
 }
 
 # stop_hosts kills the cluster and deletes its data.
