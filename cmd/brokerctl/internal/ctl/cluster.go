@@ -292,8 +292,12 @@ func (c *Call) removed(node string, r *adminv1.RemoveNodeResponse) error {
 		lost = append(lost, output.Object{{Name: "what", Value: l.GetWhat()}, {Name: "name", Value: l.GetName()},
 			{Name: "vhost", Value: l.GetVhost()}})
 	}
+	text := "removed node %q; %d queues went with it"
+	if c.Bool("keep-queues") {
+		text = "removed node %q; %d queues have lost their messages"
+	}
 	return c.done(output.Object{{Name: "node", Value: node}, {Name: "queues_lost", Value: r.GetQueuesLost()}, {Name: "lost", Value: lost}},
-		"removed node %q; %d queues went with it", node, r.GetQueuesLost())
+		text, node, r.GetQueuesLost())
 }
 
 // warnLost names what went with a node, on standard error.
