@@ -14,8 +14,8 @@ const (
 	lookEvery = 250 * time.Millisecond
 	// calmLooks in a row without strain narrow the process. Each change stops it for a moment.
 	calmLooks = 12
-	// maxBusy is the share of one processor beyond which work begins to queue up.
-	maxBusy = 0.4
+	// maxBusy is the share of one processor beyond which work begins to queue up behind system calls.
+	maxBusy = 0.2
 	// maxWait bounds the mean wait of a runnable goroutine. It reveals a process that the machine gives
 	// less CPU time than it needs. Fewer than minWaits samples count as that many.
 	maxWait  = 2 * time.Millisecond

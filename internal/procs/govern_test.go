@@ -28,7 +28,7 @@ func (s *steered) expect(looks int, edit func(*usage), want int) {
 	for range looks {
 		u := s.last
 		u.at = u.at.Add(lookEvery)
-		u.cpu += lookEvery / 4
+		u.cpu += lookEvery / 8
 		u.waits += 100
 		u.waited += 10 * time.Millisecond
 		u.scanned, u.running = 1<<20, 1
