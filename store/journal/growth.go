@@ -59,10 +59,17 @@ func totalSize(files []*file) (bytes int64) {
 }
 
 // addFree adds files to the free ones, and orders those by size. The small ones are thus reused or
-// removed first, and the largest is left as the reserve.
+// removed first, and the largest is left as the reserve. Among equals that is one which was created
+// for it: it may not be filled, and its syncs would then take twice as long.
 func (w *writer) addFree(files ...*file) {
+	rank := func(f *file) int64 {
+		if f.forReserve {
+			return f.size + 1
+		}
+		return f.size
+	}
 	w.free = append(w.free, files...)
-	slices.SortStableFunc(w.free, func(a, b *file) int { return cmp.Compare(a.size, b.size) })
+	slices.SortStableFunc(w.free, func(a, b *file) int { return cmp.Compare(rank(a), rank(b)) })
 }
 
 // roomFor returns the size that the next file needs to take a record of n bytes.

@@ -98,6 +98,31 @@ func TestShortLogReusesSmallFiles(t *testing.T) {
 	})
 }
 
+// The reserve is not filled with zeros, so a sync in it takes twice as long.
+func TestFlowLeavesTheReserveAlone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := disktest.New()
+		l := openWithReserve(t, growing(d, 8<<10, 8<<10)).Log(1)
+		fill(t, l, 1, 1)
+		synctest.Wait()
+		reserve := func() (content []byte) {
+			d.Edit("00000002.journal", func(b []byte) { content = bytes.Clone(b) })
+			return content
+		}
+		before := reserve()
+		for next := uint64(2); next < 400; next++ {
+			fill(t, l, next, 1)
+			l.Keep(next)
+			must(t, l.DeleteRange(1, next-1))
+			synctest.Wait()
+		}
+		if len(before) == 0 || !bytes.Equal(reserve(), before) {
+			t.Error("the reserve was used on a disk with room")
+		}
+	})
+}
+
 func TestEntryLargerThanTheFiles(t *testing.T) {
 	t.Parallel()
 	d := disktest.New()

@@ -41,7 +41,7 @@ type Options struct {
 	// Cache is how many bytes of each log's newest entries stay in memory, default 4 MiB. Followers
 	// that keep up are served from it.
 	Cache int64
-	// Quiet says that few writes are expected. The first file is then only allocated, as the
+	// Quiet says that few writes are expected. A first file of FileSize is then only allocated, as the
 	// reserve always is: filling a large file delays all syncs on its disk.
 	Quiet bool
 	// Unfilled leaves the files after the first write only allocated, as large writes do. Tests set

@@ -48,5 +48,14 @@ func (w *writer) addReserve(m made) {
 	w.addFree(m.f)
 }
 
+// collectMade adds the file that was being created to the free ones, if it is ready.
+func (w *writer) collectMade() {
+	select {
+	case m := <-w.made:
+		w.addReserve(m)
+	default:
+	}
+}
+
 // rollFrees reports whether starting another file frees one.
 func (w *writer) rollFrees() bool { return len(w.files) > 1 && w.oldest() != w.files[0] }

@@ -16,11 +16,7 @@ func (j *Journal) Shrink() {
 		if w.commit(j.take()); time.Since(w.began) < quietTime {
 			return
 		}
-		select {
-		case m := <-w.made:
-			w.addReserve(m)
-		default:
-		}
+		w.collectMade()
 		w.release()
 		keep := int(j.reserve.Load())
 		if w.halfFull() {

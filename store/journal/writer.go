@@ -365,6 +365,7 @@ const (
 // next returns a free file of at least size bytes. If none can be created, as on a full disk,
 // everything waits until one can.
 func (w *writer) next(size int64) (*file, error) {
+	w.collectMade() // so that the reserve is not preferred to it
 	for told, began := (time.Time{}), time.Now(); ; {
 		if w.spare() > 0 || len(w.free) > 0 && (w.rollFrees() || time.Since(began) >= reserveAfter) {
 			if f := w.reuse(size); f != nil {
@@ -493,7 +494,8 @@ func (w *writer) create(size int64) {
 	w.names++
 	id, result := w.names, w.made
 	disk, head, forReserve := w.j.opt.Disk, w.j.opt.header(w.id, size), w.lacksReserve()
-	if w.usual >= largeWrite || w.j.opt.Unfilled && w.usual > 0 || forReserve || w.j.opt.Quiet && len(w.files) == 0 {
+	mayStayUnused := forReserve || (w.j.opt.Quiet && len(w.files) == 0 && size == w.j.opt.FileSize)
+	if w.usual >= largeWrite || (w.j.opt.Unfilled && w.usual > 0) || mayStayUnused {
 		disk = allocating(disk)
 	}
 	go func() {
