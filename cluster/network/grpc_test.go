@@ -186,6 +186,10 @@ func TestConnFollowsTheNode(t *testing.T) {
 	if !c.WaitForStateChange(timeout(t), connectivity.Ready) { // a call that goes out before fails, whether it waits or not
 		t.Fatal("the connection has outlived the node")
 	}
+	testwait.Until(t, "gRPC keeps the socket, so a new process is asked to wait", func() bool {
+		_, old := a.incumbent("b")
+		return old == nil
+	})
 	b = serveTest(t, Options{Node: "b"})
 	if _, err := b.Probe(timeout(t), a.Addr().String()); err != nil {
 		t.Fatal(err)
