@@ -54,3 +54,25 @@ func TestFilter(t *testing.T) {
 		t.Errorf("got %d events, truncated %v, want the first %d", len(s.Events), s.Truncated, maxHits)
 	}
 }
+
+func TestIDIsFoundWhateverTheTimeOfItsBatch(t *testing.T) {
+	var c encoder
+	now, from := time.Now(), &Source{VHost: "/", Queue: "q", queueID: 1, keep: time.Hour}
+	batch := c.append(nil, from, &entry{Delivered, now.UnixMicro(), 5, 1, Message{ID: []byte("id")}})
+	batch = c.append(batch, from, &entry{Acked, now.UnixMicro(), 5, 1, Message{}})
+	for behind, wantScans := range map[time.Duration]int{0: 2, time.Hour: 3} {
+		s := &search{Query: Query{VHost: meta.VHostIdentity{Name: "/"}, MessageID: "id"}, offsets: map[uint64][]uint64{}}
+		scans := 0
+		err := s.byID(func(since time.Time, _ []byte, visit func(string, *Source, *entry)) ([]records.Gap, error) {
+			scans++
+			if !now.Add(-behind).Before(since) {
+				decode(batch, func(from *Source, e *entry) { visit("n1", from, e) })
+			}
+			return nil, nil
+		})
+		s.attribute()
+		if err != nil || len(s.Events) != 2 || scans != wantScans {
+			t.Errorf("%v behind: %d events in %d scans, want 2 in %d; %v", behind, len(s.Events), scans, wantScans, err)
+		}
+	}
+}

@@ -54,11 +54,12 @@ type hit struct {
 type search struct {
 	Query
 	Result
-	offsets map[uint64][]uint64 // of the wanted messages, by queue; ascending
-	found   int                 // events with the id
-	first   time.Time           // of these
-	hits    []hit
-	cutoff  time.Time // if Truncated without an id, the time of the last hit
+	offsets   map[uint64][]uint64 // of the wanted messages, by queue; ascending
+	found     int                 // events with the id
+	first     time.Time           // of these
+	collected int                 // how many of these the second pass has met
+	hits      []hit
+	cutoff    time.Time // if Truncated without an id, the time of the last hit
 }
 
 // Find searches what all nodes have stored.
@@ -101,9 +102,15 @@ type scanner func(since time.Time, with []byte, visit func(node string, from *So
 // byID finds the offsets of the wanted messages, and then the events at those offsets.
 func (s *search) byID(scan scanner) (err error) {
 	s.Gaps, err = scan(time.Time{}, []byte(cmp.Or(s.MessageID, s.CorrelationID)), func(_ string, from *Source, e *entry) { s.locate(from, e) })
-	if err == nil && s.found > 0 {
-		_, err = scan(s.first, nil, s.collect)
+	if err != nil || s.found == 0 {
+		return err
 	}
+	if _, err := scan(s.first, nil, s.collect); err != nil || s.collected >= s.found {
+		return err
+	}
+	// Events have the time of a system clock, and batches that of the cluster, which may be far behind.
+	s.hits, s.Truncated = nil, false
+	_, err = scan(time.Time{}, nil, s.collect)
 	return err
 }
 
@@ -135,6 +142,7 @@ func (s *search) locate(from *Source, e *entry) {
 // collect is the second pass.
 func (s *search) collect(node string, from *Source, e *entry) {
 	if s.wants(from, e) {
+		s.collected++
 		s.keep(node, from, e, e.first)
 	} else if e.count > 0 {
 		list := s.offsets[from.queueID]
