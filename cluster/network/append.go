@@ -87,6 +87,7 @@ type appendPipeline struct {
 	inFlight  []*appendCall // oldest first
 	told      position      // by the last request
 	toldAt    time.Time
+	askedAt   time.Time     // when Raft last passed a request, sent or not
 	roundTrip time.Duration // moving average
 	err       error         // why the pipeline has ended
 }
@@ -138,13 +139,19 @@ type position struct{ term, last, committed uint64 }
 // repeatEvery is how often an idle leader repeats its position. Heartbeats have another connection.
 const repeatEvery = 3 * time.Second
 
+// minRepeatGap tells a repetition by Raft's timer from the loop of a leadership transfer, which only
+// round trips keep from spinning.
+const minRepeatGap = 10 * time.Millisecond
+
 // repeats reports whether the follower has lately accepted all that m says. Otherwise it notes m as sent.
 func (p *appendPipeline) repeats(m *raft.AppendEntriesRequest) bool {
 	at := position{m.Term, m.PrevLogEntry + uint64(len(m.Entries)), m.LeaderCommitIndex}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	accepted := p.err == nil && len(p.inFlight) == 0
-	if len(m.Entries) == 0 && accepted && at == p.told && time.Since(p.toldAt) < repeatEvery {
+	idle := len(m.Entries) == 0 && time.Since(p.askedAt) >= minRepeatGap
+	p.askedAt = time.Now()
+	if idle && accepted && at == p.told && time.Since(p.toldAt) < repeatEvery {
 		return true
 	}
 	p.told, p.toldAt = at, time.Now()

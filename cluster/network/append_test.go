@@ -164,7 +164,11 @@ func TestIdlePipelineSendsOnlyNews(t *testing.T) {
 			pause     time.Duration
 			committed uint64
 			sent      bool
-		}{{0, 8, true}, {time.Second, 8, false}, {0, 9, true}, {repeatEvery - 1, 9, false}, {1, 9, true}} {
+		}{
+			{0, 8, true}, {time.Second, 8, false}, {time.Second, 9, true},
+			{repeatEvery - time.Second, 9, false}, {time.Second, 9, true},
+			{time.Second, 9, false}, {0, 9, true}, {0, 9, true}, // a leadership transfer
+		} {
 			time.Sleep(step.pause) // on the clock of synctest
 			testmust.Succeed(t, send(step.committed))
 			if sent := len(p.answers) > 0; sent != step.sent {
@@ -174,7 +178,7 @@ func TestIdlePipelineSendsOnlyNews(t *testing.T) {
 			}
 		}
 		testmust.Succeed(t, other.Close())
-		synctest.Wait()
+		time.Sleep(time.Second) // likewise on that clock
 		if send(9) == nil {
 			t.Error("Raft does not learn that the follower has gone")
 		}
