@@ -46,7 +46,7 @@ def parse() -> argparse.Namespace:
     add("--apps", type=path, default=WORK / "apps", help="the same for the applications")
     add("--out", type=path, default=WORK / "runs", help="folder for results and logs")
     add("--report", action="store_true", help="run nothing, and report the saved results")
-    add("--update", action="store_true", help="write the tables of docs/staging.md")
+    add("--update", action="store_true", help="write the tables of docs/staging.md and README.md")
     add("--inside", type=path, help=argparse.SUPPRESS)  # the folder with the packages
     options = parser.parse_args()
     if options.doctor and options.brokers != ["brokerd"]:
@@ -108,6 +108,7 @@ def main() -> None:
     print(report.details(runs), tables, sep="\n\n")
     if options.update:
         report.update(REPOSITORY / "docs/staging.md", tables)
+        report.update(REPOSITORY / "README.md", report.summary(runs))
     sys.exit("\n".join(report.failures(runs)) or 0)
 
 

@@ -81,18 +81,43 @@ def tables(runs: list[Run], titles: dict[str, str]) -> str:
         return f"{median(o.pause for o in outcomes):.1f} / {slowest:.1f}"
 
     def harm(outcomes: list[Outcome]) -> str:
-        stuck = sum(not o.resumed for o in outcomes)
-        return f"{stuck} / {sum(o.lost for o in outcomes if o.safe)} / {sum(o.duplicates for o in outcomes)}"
+        return " / ".join(harm_counts(outcomes))
 
     brokers, played = brokers_of(runs), events_of(runs)
     texts = []
     for head, cell in (("pause in seconds: median / slowest flow", pauses), ("stuck flows / lost jobs / duplicates", harm)):
-        rows = [[head, *(NAMES[broker] for broker in brokers)], ["---"] * (len(brokers) + 1)]
+        rows = [[head, *(NAMES[broker] for broker in brokers)]]
         for event in (event for event in titles if event in played):
             columns = [select(runs, broker, event) for broker in brokers]
             rows.append([titles[event], *(cell(column) if column else "not run" for column in columns)])
-        texts.append("".join(f"| {' | '.join(row)} |\n" for row in rows))
+        texts.append(markdown(rows))
     return "\n".join(texts)
+
+
+def summary(runs: list[Run]) -> str:
+    """Returns README's table, in which each outcome of any event and seed counts once."""
+    rows = [["", "median pause, s", "pauses above 10 s", "stuck flows", "lost jobs", "duplicates"]]
+    for broker in ("brokerd", REFERENCE):
+        outcomes = [o for run in runs if run.broker == broker for o in run.outcomes]
+        if not outcomes:
+            continue
+        long = sum(o.pause > 10 for o in outcomes) / len(outcomes)
+        pause = median(o.pause for o in outcomes)
+        rows.append([NAMES[broker], f"{pause:.1f}", f"{long:.0%}", *harm_counts(outcomes)])
+    return markdown(rows)
+
+
+def harm_counts(outcomes: list[Outcome]) -> list[str]:
+    stuck = sum(not o.resumed for o in outcomes)
+    lost = sum(o.lost for o in outcomes if o.safe)
+    duplicates = sum(o.duplicates for o in outcomes)
+    return [str(stuck), str(lost), str(duplicates)]
+
+
+def markdown(rows: list[list[str]]) -> str:
+    """Returns a table whose first row is its heading."""
+    rule = ["---"] * len(rows[0])
+    return "".join(f"| {' | '.join(row)} |\n" for row in [rows[0], rule, *rows[1:]])
 
 
 def update(page: Path, text: str) -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from doctor import Finding, mistake
 from flow import Flow
-from report import Outcome, Run, failures
+from report import Outcome, Run, failures, summary
 
 GOOD = Outcome("restart", "pika/quorum", resumed=True, pause=2, duplicates=0, safe=True)
 
@@ -43,6 +43,14 @@ class Ledger(unittest.TestCase):
         self.assertEqual(flow.pause(0, 30), 21)
         flow.record("done", 2, 40)
         self.assertEqual(flow.missing(0, 10), 0)
+
+
+class Summary(unittest.TestCase):
+    def test_all_seeds_count(self) -> None:
+        bad = replace(GOOD, resumed=False, pause=80, lost=3, duplicates=5)
+        unpromised = replace(GOOD, safe=False, lost=7)
+        runs = [Run("brokerd", 1, True, [GOOD, bad]), Run("brokerd", 2, True, [GOOD, unpromised])]
+        self.assertEqual(summary(runs).splitlines()[2:], ["| brokerd | 2.0 | 25% | 1 | 3 | 5 |"])
 
 
 class Verdict(unittest.TestCase):
