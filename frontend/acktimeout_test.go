@@ -146,6 +146,7 @@ func TestAckMarksAreBounded(t *testing.T) {
 // queue, and a policy that is set while the delivery waits. Consumers with more patience do not
 // mind.
 func TestConsumerTimeoutSources(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	timeout := func(ms int) wire.Table { return wire.Table{{Name: "x-consumer-timeout", Value: wire.Int64(int64(ms))}} }
 	for _, c := range []struct {

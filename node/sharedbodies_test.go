@@ -76,6 +76,7 @@ func (f *fannedOut) receiveFromFollower() {
 }
 
 func TestSharedBodyCrossesEachLinkOnce(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ messages, size int }{"in blocks": {24, 8 << 10}, "in parts": {1, 600 << 10}} {
 		onThree(t, "replication "+name, func(cluster *three, _ *testing.T) {

@@ -186,6 +186,7 @@ func TestShovelKeepsItsBacklogUntilFinish(t *testing.T) {
 
 // Each probe reports whether a client sees the new behaviour.
 func TestChangesWaitForFinish(t *testing.T) {
+	testwait.Long(t)
 	upgraded(t, meta.Release03, 3, func(c *three, t *testing.T) {
 		conn := c.dial(t, 0)
 		ch := newChannel(t, conn)
@@ -325,6 +326,7 @@ func TestDelayedNacksCountUntilFinish(t *testing.T) {
 
 // 0.5.0 makes two changes whatever the behaviour is, and only 0.4.0 stops such a link.
 func TestClusterKeepsWhatItsLastReleaseDid(t *testing.T) {
+	testwait.Long(t)
 	upgraded(t, meta.Release03, 1, func(c *three, t *testing.T) {
 		c.shovelBy("gone")
 		c.commit(meta.DeleteUser{Name: "gone"})

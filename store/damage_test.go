@@ -83,6 +83,7 @@ func files(t *testing.T, dir, pattern string) []string {
 // TestDamage damages one file of a store in every way and checks that it opens, that no sound block
 // is wrong, and that what is missing was reported.
 func TestDamage(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	const n = 200
 	running := t.TempDir()

@@ -107,6 +107,7 @@ func apply(t testing.TB, nodes []*raftNode, entry string) (l *raftNode) {
 // Three members elect and replicate; one moves to another address and is found again, whether it
 // leads or follows; one starts its Raft anew on the same network.
 func TestRaftFollowsItsMembers(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	var nodes []*raftNode
 	var servers []raft.Server

@@ -114,6 +114,7 @@ func TestEmptyTargetsOfReleasedScripts(t *testing.T) {
 // TestNoSettingEndsSilently runs each command that sets something twice, the second time with less.
 // It must keep the rest, or name it.
 func TestNoSettingEndsSilently(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := newNode(t, "omitted")
 	n.csv(t, "users create app --no-password")

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // script runs a line that may begin with the name of one of RabbitMQ's tools.
@@ -38,6 +39,7 @@ func (n *testNode) header(t *testing.T, line string) []string {
 
 // TestReleasedColumns keeps each released column in its place, because scripts count them.
 func TestReleasedColumns(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	content, err := os.ReadFile(filepath.Join(goldenDir, "..", "released_columns.txt"))
 	testmust.Succeed(t, err)
@@ -100,6 +102,7 @@ func TestCodesStayTextAfter05(t *testing.T) {
 }
 
 func TestScriptsFollowTheBehaviour(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := upgradedNode(t, meta.Release04)
 	n.csv(t, "queues declare q")

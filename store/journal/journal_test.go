@@ -248,7 +248,7 @@ func TestPowerCut(t *testing.T) {
 		models [3]model
 		steps  [3]step
 	}
-	for seed := range uint64(4) {
+	for seed := range testwait.Size[uint64](2, 4) {
 		d := disktest.New()
 		j := openFor(t, seed, d)
 		var now moment

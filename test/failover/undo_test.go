@@ -23,6 +23,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // victim is a queue that is bound to amq.topic, and about to lose its messages.
@@ -179,6 +180,7 @@ var mistakes = []struct {
 // The node that leads the queues and the bins is killed. It has stored the losses of the early
 // queues in the bins by then, and holds those of the late ones.
 func TestMistakesAreUndone(t *testing.T) {
+	testwait.Long(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3)
 		home, other := c.Nodes[1], c.Nodes[2]

@@ -21,6 +21,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testfront"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func (r *heapRig) refused(what string, err error, why string) {
@@ -33,6 +34,7 @@ func (r *heapRig) refused(what string, err error, why string) {
 func onlyError(_ any, err error) error { return err }
 
 func TestCostlyTextIsRefusedAfterTheUpgrade(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		r := newHeapRig(t, testcluster.UpgradedFrom(t, meta.Release05))

@@ -92,6 +92,7 @@ var quickHeapRows = []string{"Policy, repetitions", "Permission, in use", "Queue
 // times their charge. It measures the whole process, so it must not be parallel. With -v it prints
 // the figures from which those of cluster/cost are chosen.
 func TestAccountsAgainstHeap(t *testing.T) {
+	testwait.Long(t)
 	if testwait.Race() {
 		t.Skip("the race detector changes the size of stacks")
 	}

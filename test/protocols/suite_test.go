@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/mqtt"
 	"github.com/brokerd/brokerd/frontend/stomp"
 	"github.com/brokerd/brokerd/test/kit/protocolsuite"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // drivers lists every protocol that reaches queues. A new one adds itself here.
@@ -24,6 +25,7 @@ func TestProtocols(t *testing.T) {
 }
 
 func TestProtocolMatrix(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	protocolsuite.Matrix(t, drivers()...)
 }
