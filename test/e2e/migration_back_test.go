@@ -274,7 +274,7 @@ func TestMigrationTranslatesEveryKey(t *testing.T) {
 
 		m.until("RabbitMQ lists its plugins", func() bool { return m.rabbitLists("nodes", "enabled_plugins") })
 		var changes string
-		for line := range strings.Lines(m.run("migrate", "back", "--to", m.from, "--dry-run")) {
+		for line := range strings.Lines(m.run("migrate", "back", "--to", m.from, "--dry-run", "--accept-differences")) {
 			if strings.Contains(line, policy.LeftOut) || strings.Contains(line, " becomes ") {
 				changes += line
 			}
