@@ -85,7 +85,7 @@ func (r *heapRig) heap() int64 {
 // longName returns the i-th name of the greatest length.
 func longName(i int) string { return fmt.Sprintf("%0255d", i) }
 
-// quickHeapRows run by default. They stand for the ways in which memory has escaped the accounts.
+// quickHeapRows run with FULL. They stand for the ways in which memory has escaped the accounts.
 var quickHeapRows = []string{"Policy, repetitions", "Permission, in use", "Queue, bins of undo", "channel, body in parts", "link, sending"}
 
 // TestAccountsAgainstHeap creates many of each thing, and fails if the heap grows by more than 1.5
