@@ -167,7 +167,8 @@ func (s *Store) badgerOptions() badger.Options {
 	b := badger.DefaultOptions(s.gate.dir())
 	b.ValueDir = s.values
 	b.Logger = badgerLog{s}
-	b.SyncWrites = false // see syncer
+	b.BypassLockGuard = true // see lockDir
+	b.SyncWrites = false     // see syncer
 	b.DetectConflicts = false
 	b.MetricsEnabled = false
 	b.NumVersionsToKeep = 1

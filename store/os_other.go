@@ -12,9 +12,6 @@ func allocated(fi os.FileInfo) int64 { return fi.Size() }
 // releasePages is only needed where mapped pages count as memory of the process.
 func releasePages(string, func(path string) bool) error { return nil }
 
-// lockDir relies on Badger's own lock.
-func lockDir(dir string) (*os.File, error) { return os.Open(dir) }
-
 func mapFile(name string) (b []byte, unmap func(), err error) {
 	b, err = os.ReadFile(name)
 	return b, func() {}, err

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/filelock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -155,7 +156,7 @@ func (s *Store) open() (err error) {
 		return err
 	}
 	if s.unwatch, err = s.watchMaps(); err != nil {
-		return errors.Join(err, s.lock.Close())
+		return errors.Join(err, filelock.Close(s.lock))
 	}
 	defer func() {
 		if err != nil {
@@ -168,10 +169,10 @@ func (s *Store) open() (err error) {
 		s.db, err = s.openBadger(&damage)
 	}
 	if err != nil {
-		return errors.Join(err, s.lock.Close())
+		return errors.Join(err, filelock.Close(s.lock))
 	}
 	if err := s.checkSynced(&damage); err != nil {
-		return errors.Join(err, s.db.Close(), s.lock.Close())
+		return errors.Join(err, s.db.Close(), filelock.Close(s.lock))
 	}
 	s.version.Store(max(s.db.MaxVersion(), damage.synced))
 	s.epoch = s.version.Load() + 1
@@ -192,7 +193,7 @@ func (s *Store) open() (err error) {
 		if closing == nil && clean { // no queue has run, so the next start need not redeliver anything
 			closing = putCleanMark(s.opt.Dir)
 		}
-		return errors.Join(err, closing, s.lock.Close())
+		return errors.Join(err, closing, filelock.Close(s.lock))
 	}
 	go func() {
 		defer close(s.stopped)
@@ -315,7 +316,7 @@ func (s *Store) close() {
 	if err == nil && !s.crashed.Load() && !s.markLost.Load() {
 		err = putCleanMark(s.opt.Dir)
 	}
-	if err = errors.Join(err, s.lock.Close()); err != nil {
+	if err = errors.Join(err, filelock.Close(s.lock)); err != nil {
 		s.closeErr = fmt.Errorf("store: closing %s: %w", s.opt.Dir, err)
 	}
 }

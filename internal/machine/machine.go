@@ -77,7 +77,11 @@ func (m Machine) Listen(ctx context.Context, options net.ListenConfig, address s
 	if m.Simulator != nil {
 		return m.Simulator.Listen("tcp", address)
 	}
-	return options.Listen(ctx, "tcp", address)
+	l, err := options.Listen(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return exclusive(l.(*net.TCPListener)), nil
 }
 
 // Dial opens a TCP connection, as package dial does. A Simulator ignores the socket options.

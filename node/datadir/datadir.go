@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/filelock"
 )
 
 // The files of this package inside the directory.
@@ -92,7 +93,7 @@ func Open(path string) (*Dir, error) {
 	}
 	d := &Dir{path: path, lock: lock, run: run}
 	if err := d.identify(); err != nil {
-		_ = lock.Close() // nothing was written through it
+		_ = filelock.Close(lock) // nothing was written through it
 		return nil, err
 	}
 	return d, nil
@@ -122,7 +123,7 @@ func (d *Dir) NoteRun(run uint64) error {
 
 // Close unlocks the directory. The lock file stays, or two processes could lock different files.
 func (d *Dir) Close() error {
-	if err := d.lock.Close(); err != nil {
+	if err := filelock.Close(d.lock); err != nil {
 		return fmt.Errorf("data directory %s: %w", d.path, err)
 	}
 	return nil
@@ -297,7 +298,7 @@ func lockFile(path string) (f *os.File, run uint64, err error) {
 		err = unusable(path, "is not writable", err)
 	}
 	if err != nil {
-		_ = f.Close() // the reason to give up is err
+		_ = filelock.Close(f) // the reason to give up is err
 		return nil, 0, err
 	}
 	return f, run, nil
@@ -309,11 +310,11 @@ func takeLock(path string) (*os.File, error) {
 	if err != nil {
 		return nil, unusable(path, "is not writable", err)
 	}
-	if err = tryLock(f); err == nil {
+	if err = filelock.Try(f); err == nil {
 		return f, nil
 	}
 	defer f.Close()
-	if errors.Is(err, errLocked) {
+	if errors.Is(err, filelock.ErrLocked) {
 		holder, _, _ := readHolder(f) // its name is a courtesy
 		return nil, &Error{Path: path, Kind: ErrInUse, text: "is in use by " + holder}
 	}

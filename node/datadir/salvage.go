@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/internal/filelock"
 )
 
 // Unreadable is a file of which the disk does not deliver everything.
@@ -30,7 +31,7 @@ func Salvage(path string, giveUp bool, report func(Unreadable)) error {
 	if err != nil {
 		return err
 	}
-	defer lock.Close()
+	defer filelock.Close(lock)
 	found, err := survey(path)
 	if err != nil {
 		return err

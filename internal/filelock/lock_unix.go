@@ -1,6 +1,6 @@
 //go:build unix
 
-package datadir
+package filelock
 
 import (
 	"os"
@@ -10,5 +10,6 @@ import (
 
 const errLocked = unix.EWOULDBLOCK
 
-// tryLock locks f until it is closed, or returns errLocked.
 func tryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
+
+func unlock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) }
