@@ -18,7 +18,7 @@ import (
 
 // ackWatch estimates the age of a channel's unacknowledged deliveries. Deliveries carry no
 // timestamp. Instead each check records the next delivery tag in a mark, and all lower tags are at
-// least as old as that mark.
+// least as old as that mark. Its times, and those of extensions, are by the ackClock.
 type ackWatch struct {
 	timer *time.Timer   // nil while no delivery is outstanding
 	every time.Duration // the timer's interval
@@ -177,7 +177,7 @@ func (d *Deliveries) watchEvery(every time.Duration) {
 	if w.timer != nil && w.every <= every {
 		return
 	}
-	w.mark(d.nextTag, time.Now())
+	w.mark(d.nextTag, d.c.ackClock.now())
 	w.every = every
 	if w.timer == nil {
 		w.timer = time.AfterFunc(every, d.checkAcks)
@@ -211,7 +211,7 @@ func (d *Deliveries) checkAcks() {
 	for p := range tags {
 		limits[p] = d.limitOf(p)
 	}
-	ended := d.enforce(limits, time.Now())
+	ended := d.enforce(limits, d.c.ackClock.now())
 	for p, set := range ended {
 		if limit := limits[p]; limit.releases {
 			delete(ended, p)
@@ -255,7 +255,7 @@ func (d *Deliveries) enforce(limits map[ackTimeoutKey]ackLimit, now time.Time) e
 			p.consumer.every = limit.interval()
 		}
 	}
-	d.watch.mark(d.nextTag, time.Now()) // now may be earlier than the last delivery
+	d.watch.mark(d.nextTag, d.c.ackClock.now()) // now may be earlier than the last delivery
 	d.watch.every = every
 	d.watch.timer.Reset(every)
 	if !due {

@@ -90,6 +90,7 @@ type Conn struct {
 	// These are safe for concurrent use.
 	flow          flow
 	rights        rights
+	ackClock      ackClock
 	publishBuffer atomic.Pointer[publishBuffer] // nil until a quota or a queue may hold messages back
 	titled        atomic.Pointer[string]        // caches title
 	operator      *history.Client               // see Message.Operator

@@ -24,8 +24,7 @@ func (c *Conn) awaitRights() error {
 		return nil
 	}
 	c.Suspend()
-	defer c.Resume()
-	return c.staleError(g.AwaitRights(c.interrupt))
+	return c.awaitMetadata(g.AwaitRights, c.interrupt)
 }
 
 // awaitRoutes keeps the publisher from routing by outdated bindings. It is called once a chunk.
@@ -40,13 +39,16 @@ func (p *Publisher) awaitRoutes() error {
 		cancel = h.once.ctx.Done()
 	}
 	p.suspend()
-	defer c.Resume()
-	return c.staleError(g.AwaitRoutes(cancel))
+	return c.awaitMetadata(g.AwaitRoutes, cancel)
 }
 
-// staleError returns what ends a connection whose wait has failed, nil if err is nil.
-func (c *Conn) staleError(err error) error {
-	if err == nil {
+// awaitMetadata calls a wait of Currency on a suspended connection, and resumes that. It returns what
+// ends the connection if the wait fails.
+func (c *Conn) awaitMetadata(await func(<-chan struct{}) error, cancel <-chan struct{}) error {
+	defer c.Resume()
+	c.ackClock.stop()
+	defer c.ackClock.start()
+	if await(cancel) == nil {
 		return nil
 	}
 	if cause := c.Cause(); cause != nil {

@@ -176,7 +176,7 @@ func (d *Deliveries) expire(limits map[ackTimeoutKey]ackLimit, now time.Time) ex
 					l.overdue[c] = new(overdue)
 				}
 				l.overdue[c].late += int(n)
-				l.overdue[c].rests = now.Add(leaseRest)
+				l.overdue[c].rests = time.Now().Add(leaseRest)
 				if limits[key].releases {
 					l.overdue[c].suspend(c, lo, hi)
 				}

@@ -15,6 +15,7 @@ const (
 	lostSettlement              // the queue takes a delivery back, or forgets how it was settled
 	unfitNode                   // so it may, if the consumer's node sends its clients away
 	heldSettlement              // a settlement waits in the consumer's node
+	heldClient                  // a node holds its clients back until its metadata is current
 	staleDelivery               // a delivery arrives after the queue has taken it back
 	overtaken                   // a delivery arrives after a later one
 	lostLink                    // what is on its way between two nodes is lost, or sent again
@@ -74,6 +75,8 @@ const (
 	callTime = 15 * time.Second
 	// stallTimeout is the setting store.stall_timeout.
 	stallTimeout = 8 * time.Second
+	// slowVerdict is how long a node may count as slow after its cause.
+	slowVerdict = 30 * time.Second
 	// recoveryWait is the setting quorum.recovery_wait.
 	recoveryWait = 30 * time.Second
 )
@@ -117,6 +120,12 @@ var excuses = []struct {
 	{heldSettlement, Losses &^ Drain, twoNodes, allQueues, end, failoverTime},
 	// "A node becomes unfit if [...] a write takes longer than store.stall_timeout."
 	{heldSettlement, Stall, anyNode, allQueues, start, stallTimeout + failoverTime},
+
+	// "A node that may be behind holds back commands [...]. Leases and consumer timeouts stand still meanwhile."
+	{heldClient, Losses, anyNode, allQueues, start, failoverTime},
+	{heldClient, Losses &^ Drain, twoNodes, allQueues, end, noticeTime},
+	{heldClient, Losses | Slow, clientNode, allQueues, end, noticeTime},
+	{heldClient, Sicken, clientNode, allQueues, end, slowVerdict},
 
 	{staleDelivery, Losses &^ Drain, clientNode, allQueues, onset, lateTime},
 	{staleDelivery, Losses &^ Drain, queueNode, classicQueues, onset, lateTime},
@@ -341,10 +350,6 @@ func (c *checker) outlived(d *Delivery, by time.Duration) bool {
 	// A settlement waits behind an earlier one with annotations, which needs the queue's leader.
 	if d.By.Protocol == AMQP10 && c.doubts(heldSettlement, "").touch(Span{d.To, d.To}) {
 		heard = c.storedBy(d.To)
-	}
-	// "Its own clients wait until it has caught up." The verdict outlasts its cause.
-	if c.During(Span{d.To - 30*time.Second, d.To}, Sicken, d.By.Node) {
-		heard += lateTime
 	}
 	return min(heard, by)-d.From >= c.Lease-c.clockError()
 }

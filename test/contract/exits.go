@@ -105,12 +105,16 @@ func (c *checker) seenToEnd(i *Incident, p *Publish) bool {
 // mayHaveGoneUnseen reports whether a message can have missed its queue, or have gone with it while it
 // had no engine.
 func (c *checker) mayHaveGoneUnseen(p *Publish) bool {
+	routed := p.From
+	if p.QoS == 2 { // the first attempt may have fixed its queues
+		routed = c.first(p.ID).From
+	}
 	for _, i := range c.own {
 		switch {
 		case i.Effect&Absent == 0:
 		case c.Copies[p.ID] == 0:
 			return true
-		case i.To < p.From:
+		case i.To < routed:
 		case c.troubled(i.Span) && !c.seenToEnd(i, p):
 			held := c.got[p.ID] != nil && !c.consumed(p.ID)
 			return held || !c.framed(p)

@@ -198,7 +198,7 @@ func (c *checker) checkDeliveryCounts() {
 }
 
 // checkLeases requires that a message comes again if a consumer holds it beyond its lease. The
-// consumer's node keeps the lease, whatever happens to others.
+// consumer's node keeps the lease, and stops it only while it holds its clients back.
 func (c *checker) checkLeases() {
 	for _, d := range c.Deliveries {
 		lease := c.scaled(c.Lease, d.To)
@@ -206,7 +206,7 @@ func (c *checker) checkLeases() {
 			continue
 		}
 		got := c.got[d.ID]
-		excused := c.jumps.touch(d.Span) || c.mayNotReturn(d.ID)
+		excused := c.jumps.touch(d.Span) || c.mayNotReturn(d.ID) || c.doubts(heldClient, d.By.Node).touch(d.Span)
 		c.judge("lease", got[len(got)-1] != d || c.dead[d.ID] != nil, excused, "a message stayed with its consumer beyond its lease", d.ID)
 	}
 }

@@ -40,6 +40,19 @@ var tolerances = map[string]tolerance{
 		s.hold(Convert, "other", 20, 22)
 		s.repeatAckOf(either(planted, at(21), at(23)))
 	}},
+	"a lease stands still on a node that is behind": {"lease", Traits{Type: Quorum, Lease: time.Second}, true, func(s *sample, planted bool) {
+		s.hold(Slow, either(planted, "own", "other"), 10, 15)
+		s.Deliveries[1].To = at(14).From
+	}},
+	"the first attempt with QoS 2 goes with a deleted queue": {"lost", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.vanish(Exit{})
+		first, resent := s.Publishes[1], *s.Publishes[1]
+		first.QoS = either[uint8](planted, 2, 1)
+		first.To, first.Outcome, resent.QoS, resent.Span = Never, Open, first.QoS, at(30)
+		s.Publishes = append(s.Publishes, &resent)
+		s.killAt(19)
+		s.strike(Absent, "own", 20)
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")
