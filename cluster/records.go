@@ -64,6 +64,9 @@ func (rs *Records) storeOptions() records.Options {
 		Propose:  rs.cluster.Propose,
 		Room:     rs.room,
 		Handle: func(q *meta.Queue) records.Handle {
+			if !rs.leaders.Recovered() { // a writer may have its first entry while the node starts
+				return nil
+			}
 			if h := rs.leaders.StreamHandle(q); h != nil && reachesMajority(rs.core, q) {
 				return h
 			}

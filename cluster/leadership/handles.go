@@ -2,6 +2,7 @@ package leadership
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/leadership/handle"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // handles holds the handles through which this node's clients use queues.
@@ -49,6 +51,7 @@ func (s *handles) list() []*usedQueue {
 const lossTime = time.Second
 
 // Handle returns this node's handle for q, creating it if needed. It is valid until q is deleted.
+// Recover must have begun: a handle numbers its publications by the run that Recover has set.
 func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	s := &l.handles
 	if u := s.get(q.ID); u != nil {
@@ -58,6 +61,9 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	defer s.leaderOrder.Unlock()
 	if u := s.get(q.ID); u != nil {
 		return u
+	}
+	if invariant.Checking && s.opts.Run == 0 {
+		invariant.Broken("a handle is made before the node's run is known", errors.New(q.Name))
 	}
 	u := &usedQueue{handle.New(q.ID, &s.opts), q}
 	u.SetVHost(q.VHost)
@@ -202,9 +208,7 @@ func (s *handles) review() {
 
 // handleOf implements peer.ServiceOptions.Handle.
 func (l *Leaders) handleOf(id uint64) queue.Handle {
-	select {
-	case <-l.recovered:
-	default:
+	if !l.Recovered() {
 		return nil
 	}
 	q := l.cluster.State().QueueByID(id)

@@ -253,6 +253,9 @@ func (l *Leaders) Recover(s *meta.State, consent string) (led int, _ error) {
 	return led, nil
 }
 
+// Recovered reports whether Recover has finished.
+func (l *Leaders) Recovered() bool { return tasks.Closed(l.recovered) }
+
 // CancelWaits aborts all waits for other nodes and for the metadata, for a forced shutdown. It does
 // not block.
 func (l *Leaders) CancelWaits() {

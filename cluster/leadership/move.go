@@ -126,7 +126,7 @@ func (l *Leaders) askToMove(ctx context.Context, leader string, r *peerv1.MoveRe
 
 // open returns an error before Recover and after Stop. RPCs can arrive at both times.
 func (m *moveService) open() error {
-	if tasks.Closed(m.leaders.recovered) && !m.leaders.stopping.Load() && !m.leaders.opts.NoMoves {
+	if m.leaders.Recovered() && !m.leaders.stopping.Load() && !m.leaders.opts.NoMoves {
 		return nil
 	}
 	return status.Error(codes.Unavailable, "the node is starting or stopping")
