@@ -76,6 +76,10 @@ var waiting = regexp.MustCompile(`_replica$|add.member|rebalance|cluster leave|t
 // TestEffects.
 var toldEffect = regexp.MustCompile(`(?m)^brokerctl: ((queue|exchange) '[^']*'|queues and exchanges that change): .*\n`)
 
+// repeatedFailure matches what doctor says if the refusals that earlier examples have met span half a
+// minute, as they do on a slow machine.
+var repeatedFailure = regexp.MustCompile(`(?m)^INFO +log: a warning repeats: admin change failed\n( .*\n)+`)
+
 // TestExamples runs the examples in the help of every command against a cluster of three nodes, and
 // compares what they print with golden files. The nodes take turns; with THOROUGH, what changes
 // nothing is asked of each.
@@ -164,7 +168,7 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 			text += fmt.Sprintf("exit code %d\n", r.code)
 		}
 		text, _, _ = strings.Cut(text, "\nlogins:\n") // they depend on the earlier examples
-		text = e.normalize(path, toldEffect.ReplaceAllString(text, ""))
+		text = e.normalize(path, repeatedFailure.ReplaceAllString(toldEffect.ReplaceAllString(text, ""), ""))
 		if answer != "" && text != answer {
 			t.Errorf("%s answers\n%s\nanother node\n%s", n.name, text, answer)
 		}
