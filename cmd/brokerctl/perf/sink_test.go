@@ -28,6 +28,7 @@ type sink struct {
 	refuse     uint64
 	onOpen     func(send func([]byte)) // called when a connection has its first channel
 	relayed    chan relayTarget        // nil, or the consumer that gets what is published, see relay
+	counted    atomic.Bool             // a publish has been counted
 }
 
 func newSink(t testing.TB) *sink {
@@ -106,6 +107,7 @@ func (s *sink) serve(socket net.Conn) {
 				return
 			}
 			channels[f.Channel].published++
+			s.counted.Store(true)
 		case wire.KeyBasicAck:
 		case wire.KeyConnectionClose:
 			send(wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{}))
@@ -295,7 +297,9 @@ func TestRunInterrupted(t *testing.T) {
 	o.Consumers, o.Confirm = 0, 100
 	ctx, cancel := context.WithCancel(t.Context())
 	o.ReportInterval, o.Progress = 10*time.Millisecond, writerFunc(func(b []byte) (int, error) {
-		cancel() // with the first interval
+		if s.counted.Load() {
+			cancel()
+		}
 		return len(b), nil
 	})
 	r, err := Run(ctx, o)
