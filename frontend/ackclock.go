@@ -28,9 +28,10 @@ func (k *ackClock) now() time.Time {
 func (k *ackClock) stop() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.stops++; k.stops == 1 {
+	if k.stops == 0 {
 		k.at = time.Now().Add(-k.behind)
 	}
+	k.stops++
 }
 
 func (k *ackClock) start() {

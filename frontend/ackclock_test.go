@@ -21,6 +21,8 @@ func (c catchingUp) AwaitRights(<-chan struct{}) error {
 	return nil
 }
 
+// TestLeaseStandsStillWhileTheNodeIsBehind holds a client back for twice its lease. All sleeps are on
+// fake time.
 func TestLeaseStandsStillWhileTheNodeIsBehind(t *testing.T) {
 	for name, wait := range map[string]func(*Deliveries) error{
 		"rights": func(d *Deliveries) error { return d.c.awaitRights() },
