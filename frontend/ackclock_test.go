@@ -35,7 +35,7 @@ func TestLeaseStandsStillWhileTheNodeIsBehind(t *testing.T) {
 				expect := func(offset uint64, want ...queue.Outcome) {
 					t.Helper()
 					synctest.Wait()
-					if got := l.outcomes[offset]; !slices.Equal(got, want) {
+					if got := l.outcomesOf(offset); !slices.Equal(got, want) {
 						t.Fatalf("offset %d has the outcomes %v, want %v", offset, got, want)
 					}
 				}
@@ -59,4 +59,25 @@ func TestLeaseStandsStillWhileTheNodeIsBehind(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestAckClockWithOverlappingStops sleeps on fake time.
+func TestAckClockWithOverlappingStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var k ackClock
+		begin := k.now()
+		for i, step := range []struct {
+			do    func()
+			shows time.Duration // a minute later
+		}{
+			{k.stop, 0}, {k.stop, 0}, {k.start, 0}, {k.start, time.Minute},
+			{k.stop, time.Minute}, {k.start, 2 * time.Minute},
+		} {
+			step.do()
+			time.Sleep(time.Minute)
+			if got := k.now().Sub(begin); got != step.shows {
+				t.Fatalf("after step %d the clock shows %v, want %v", i, got, step.shows)
+			}
+		}
+	})
 }

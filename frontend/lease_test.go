@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,6 +35,7 @@ type leaseRig struct {
 	testfront.TakingQueue
 	d        *Deliveries
 	c        *Consumer
+	mu       sync.Mutex // for tests in which a timer settles
 	outcomes map[uint64][]queue.Outcome
 }
 
@@ -47,7 +49,15 @@ func newLeaseRig(t tester) *leaseRig {
 	return l
 }
 
+func (l *leaseRig) outcomesOf(offset uint64) []queue.Outcome {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.outcomes[offset]
+}
+
 func (l *leaseRig) Settle(s *queue.Settlement) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, r := range s.Ranges {
 		for offset := r.First; offset <= r.Last; offset++ {
 			l.outcomes[offset] = append(l.outcomes[offset], s.Outcome)
