@@ -56,13 +56,19 @@ func (m *mapping) touch(from, to int64) (err error) {
 	return nil
 }
 
-// touchLog returns when Badger can append the current transaction to a log. It runs on the
-// committer, or on Badger's goroutine while the committer waits.
-func (s *Store) touchLog(l *activeLog) {
+// touch makes the pages for the current transaction writable. It runs on the committer, or on Badger's
+// goroutine while the committer waits.
+func (l *activeLog) touch() error {
 	if l == nil || l.mapping == nil || l.coming == 0 {
-		return
+		return nil
 	}
-	s.retry(func() error { return s.faultError(l.mapping.touch(l.end, l.reach())) })
+	return l.mapping.touch(l.end, l.reach())
+}
+
+// awaitPages repeats touch until it succeeds. That must touch all the pages that Badger writes next,
+// in whichever file, because a page may be written back while the store waits for another.
+func (s *Store) awaitPages(touch func() error) {
+	s.retry(func() error { return s.faultError(touch()) })
 }
 
 // awaitNextMemtable returns when Badger can open the log of its next memtable. After a failure it

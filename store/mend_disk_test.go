@@ -70,6 +70,35 @@ func TestDiskFailsAtAnyMoment(t *testing.T) {
 	}
 }
 
+// TestLogsFailOneAfterTheOther has the value log begin to fail while the store waits for the
+// memtable's log, which then works again first.
+func TestLogsFailOneAfterTheOther(t *testing.T) {
+	t.Parallel()
+	disk := testdisk.New(t)
+	s := openAt(t, Options{Dir: filepath.Join(disk.Path, "store"), tick: 10 * time.Millisecond})
+	stored := []*block.Op{put(1, 0, 1, 1, 5000), put(1, 1, 1, 1, 5000)}
+	must(t, do(t, s, stored[0]))
+	keys, values := s.maps.keys.Load().name, s.maps.values.Load().name
+	waitsOnlyFor := func(name string) {
+		t.Helper()
+		testwait.Until(t, "the store does not wait for "+name, func() bool {
+			err := s.Trouble()
+			return err != nil && err.Error() == errUnwritable.Error()+" of "+name
+		})
+	}
+	must(t, disk.FailFile(keys))
+	written := newAwait()
+	stored[1].Owner = written
+	s.Submit(stored[1])
+	waitsOnlyFor(keys)
+	must(t, disk.FailFile(values))
+	must(t, disk.MendFile(keys))
+	waitsOnlyFor(values)
+	must(t, disk.Mend())
+	must(t, <-written.done)
+	checkGoesOn(t, s, stored)
+}
+
 // TestFlushedLogCannotBeDeleted has the disk refuse to delete the log of a memtable that is flushed.
 func TestFlushedLogCannotBeDeleted(t *testing.T) {
 	t.Parallel()

@@ -229,14 +229,30 @@ func (d *Disk) Fail() error { return d.setFlags(immutable) }
 // Mend ends a Fail.
 func (d *Disk) Mend() error { return d.setFlags(0) }
 
+// FailFile is Fail for one file.
+func (d *Disk) FailFile(path string) error { return d.setFlagsOf(path, immutable) }
+
+// MendFile is Mend for one file.
+func (d *Disk) MendFile(path string) error { return d.setFlagsOf(path, 0) }
+
 func (d *Disk) setFlags(flag int) error {
-	return d.each(func(f *os.File, _ fs.FileInfo) error {
-		flags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
-		if err != nil {
-			return err
-		}
-		return unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(flags)&^immutable|flag)
-	})
+	return d.each(func(f *os.File, _ fs.FileInfo) error { return setFlag(f, flag) })
+}
+
+func (d *Disk) setFlagsOf(path string, flag int) error {
+	f, err := d.open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(setFlag(f, flag), f.Close())
+}
+
+func setFlag(f *os.File, flag int) error {
+	flags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+	if err != nil {
+		return err
+	}
+	return unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(flags)&^immutable|flag)
 }
 
 // WriteBack writes some of what is not synced, as the kernel may at any time: of each file nothing,
