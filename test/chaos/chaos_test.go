@@ -190,8 +190,8 @@ func checkRound(t *testing.T, o Options) bool {
 		fmt.Printf("seed %d: clean, %d faults, %d messages confirmed\n", o.Seed, len(report.Plan.Faults), report.Verdict.Confirmed)
 	}
 	if n > 0 {
-		t.Errorf("%d violations with seed %d: replay with -seed %d -duration %s -faults %q; history, report and logs are in %s",
-			n, o.Seed, o.Seed, o.Length, *only, o.Dir)
+		t.Errorf("%d violations with seed %d: replay with -seed %d -duration %s -faults %q; history, report and logs are in %s\nthe first is %s",
+			n, o.Seed, o.Seed, o.Length, *only, o.Dir, report.Verdict.Violations[0])
 	} else if *keep == "" {
 		_ = os.RemoveAll(o.Dir) // hours of rounds would fill the disk
 	}

@@ -104,14 +104,29 @@ func (n *node) failDisk() error {
 // mendDisk ends failDisk. It starts the node if the errors have ended it, as a service manager would.
 func (n *node) mendDisk() error {
 	defer n.failing.Store(false)
-	if err := n.disk.Mend(); err != nil || n.Listening(n.amqp) == nil || n.Running() {
+	if err := n.disk.Mend(); err != nil {
 		return err
+	}
+	if hadBusError(n.logOfLastRun()) { // the process keeps its ports while it lists its goroutines
+		if _, err := n.Wait(testwait.Patience); err != nil {
+			return err
+		}
+	}
+	if n.Listening(n.amqp) == nil || n.Running() {
+		return nil
 	}
 	return n.Start()
 }
 
 // busError is what the Go runtime says of SIGBUS.
 const busError = "fatal error: fault"
+
+func hadBusError(log string) bool { return strings.Contains(log, busError+"\n[signal SIGBUS") }
+
+func (n *node) logOfLastRun() string {
+	log := n.Log(0)
+	return log[max(strings.LastIndex(log, "msg=starting "), 0):]
+}
 
 // endedByDisk reports whether a failing disk explains the end of a process. A node refuses to start
 // on such a disk, and gets SIGBUS if the errors begin while the store copies to a memory map.
@@ -120,9 +135,8 @@ func (n *node) endedByDisk(err error) bool {
 	if !ok || !n.failing.Load() {
 		return false
 	}
-	log := n.Log(0)
-	log = log[max(strings.LastIndex(log, "msg=starting "), 0):]
-	if strings.Contains(log, busError+"\n[signal SIGBUS") {
+	log := n.logOfLastRun()
+	if hadBusError(log) {
 		n.busErrors.Add(1)
 		return true
 	}
