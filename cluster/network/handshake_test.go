@@ -313,12 +313,16 @@ type rw struct {
 }
 
 func FuzzHandshake(f *testing.F) {
+	const flagsAt = 9 // in the payload of a hello
 	a := newParty(f, "a", "c1", "")
 	_, hello := a.hello(kindGRPC, "b")
 	f.Add(hello)
 	for _, missing := range []int{runSize, 5} { // the first as from a release that does not send the run
 		f.Add(message(typeHello, hello[headerSize:len(hello)-missing]))
 	}
+	allFlags := bytes.Clone(hello)
+	allFlags[headerSize+flagsAt] = 0xff
+	f.Add(allFlags)
 	f.Add(refusal(codeVersion, versions{1, 2}))
 	f.Add(append(bytes.Clone(hello), message(typeProof, make([]byte, 32))...))
 	f.Add([]byte("BRKD\x01\xff\xff"))
@@ -345,7 +349,7 @@ func FuzzHandshake(f *testing.F) {
 		// appended. A run that is missing stands for zeros.
 		again := h.encode()
 		payload = append(bytes.Clone(payload), make([]byte, runSize)...)
-		payload[9] &= flagSecret
+		payload[flagsAt] &= flagSecret | standingMask<<standingShift
 		if !bytes.HasPrefix(payload, again) {
 			t.Errorf("%x became %x", payload, again)
 		}
