@@ -70,10 +70,19 @@ func (l *lane) policies(scale int64) (users, operators object) {
 }
 
 // outlastsDefaultLimit reports whether the consumer fails at a message, as it does at a few until the
-// publishers end.
+// publishers end. It gives in far beyond the limit, so that a queue without one does not stall.
 func (s *subscription) outlastsDefaultLimit(id string) bool {
 	fails := s.into == &s.lane.Deliveries && s.lane.has(defaultLimit) && s.publishing.Err() == nil
-	return fails && strings.HasSuffix(id, "17")
+	if !fails || !strings.HasSuffix(id, "17") {
+		return false
+	}
+	deliveries := 0
+	s.Locked(func() {
+		for _, d := range s.lane.Deliveries {
+			deliveries += given(d.ID == id, 1)
+		}
+	})
+	return deliveries <= 3*defaultNacks
 }
 
 // correlationHeader is where a stream in RabbitMQ mode has the correlation data of MQTT.
