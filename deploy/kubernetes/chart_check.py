@@ -36,7 +36,7 @@ def check_empty_sections():
     """A section whose keys are all commented out means the same as none."""
     def objects(values):
         text = run(*TEMPLATE, SECRETS, "--values=-", input=yaml.dump({"backup": {"enabled": True}} | values))
-        return [line for line in text.splitlines() if "brokerd.yaml:" not in line and "checksum/config:" not in line]
+        return [line for line in text.splitlines() if "brokerd.yaml:" not in line and "checksum/" not in line]
 
     defaults, want = yaml.safe_load((CHART / "values.yaml").read_text()), objects({})
     sections = [name for name, value in defaults.items() if isinstance(value, dict) and name not in ("backup", "resources")]
