@@ -1,5 +1,6 @@
-// Package raftread keeps a read error of a log from ending the process. The Raft library repeats
-// most reads that fail, but panics in two places: when it starts, and when it applies entries.
+// Package raftread keeps a read error of a log from ending the process, or from keeping a processor
+// busy. The Raft library repeats most reads that fail, some of them at once, but panics in two places:
+// when it starts, and when it applies entries.
 package raftread
 
 import (
@@ -23,9 +24,11 @@ func New(config *raft.Config, fsm raft.FSM, log raft.LogStore, stable raft.Stabl
 			panic(p)
 		}
 	}()
-	if r, err = raft.NewRaft(config, fsm, log, stable, snapshots, transport); err != nil {
+	reads := new(pace)
+	if r, err = raft.NewRaft(config, fsm, pacedLog{log, reads}, stable, pacedSnapshots{snapshots, reads}, transport); err != nil {
 		return nil, diskread.Retyped(err)
 	}
+	reads.running.Store(true)
 	return r, nil
 }
 
