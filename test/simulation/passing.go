@@ -69,6 +69,20 @@ func (w *world) playPassing(e event) {
 	}
 }
 
+// chokeTime is how long a busy link that loses large packets takes at most to count as cut.
+const chokeTime = 9 * time.Second
+
+// choke waits for that, or for the end of e, and returns the time. Unlike an isolated node, the victim
+// goes on leading meanwhile, so the other nodes feel the failure of their links to it.
+func (w *world) choke(e event) time.Duration {
+	wait := min(e.For, chokeTime)
+	_ = w.Record(contract.Incident{Name: "choke", Effect: contract.Cut | contract.Passing, Struck: contract.Never}, func() error {
+		time.Sleep(wait)
+		return nil
+	})
+	return wait
+}
+
 func (w *world) pass(e event, n *testcluster.Node) {
 	err := w.Record(incident(e.Part, n), func() error {
 		switch e.Part {
@@ -87,6 +101,7 @@ func (w *world) pass(e event, n *testcluster.Node) {
 		case largeLoss:
 			w.cluster.LoseLarge(n)
 			defer w.healLinks(&w.site)
+			e.For -= w.choke(e)
 		}
 		time.Sleep(e.For)
 		return nil
