@@ -18,6 +18,11 @@ type tolerance struct {
 
 // tolerances gets a row whenever a rule is widened.
 var tolerances = map[string]tolerance{
+	"a successor without gaps reuses the offsets that it lacks": {"changed", Traits{Type: Stream, MaxAge: time.Second}, false, func(s *sample, planted bool) {
+		s.promote()
+		s.Promotion.Gapless, s.Deliveries[0].Span = true, either(planted, at(16), at(14))
+		s.Deliveries[1] = &Delivery{Span: at(30), ID: "b", By: &Connection{Span: at(30), Node: "far"}, Offset: s.Deliveries[0].Offset}
+	}},
 	"a start with a wrong clock shortens a delay": {"early", Traits{Type: Quorum, Entry: true}, true, func(s *sample, planted bool) {
 		s.strike(WrongClock, "other", 8)
 		s.strike(Stop, "other", 8)

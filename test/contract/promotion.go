@@ -12,6 +12,8 @@ type Promotion struct {
 	Nodes []string // of the successor
 	// Complete is the instant that the successor has stated, or 0.
 	Complete time.Duration
+	// Gapless is set if the successor had not finished the upgrade that lets streams skip offsets.
+	Gapless bool
 }
 
 // Succeeds reports whether a client of that node saw the successor's data at that time.
@@ -151,12 +153,17 @@ func (c *checker) checkAcrossPromotion() {
 }
 
 // checkOffsetsAcrossPromotion requires that the successor gives no offset again, so that a reader can
-// resume at its own.
+// resume at its own. Without a gap, it may reuse those of the messages that it lacks.
 func (c *checker) checkOffsetsAcrossPromotion() {
-	at := map[int64]string{}
+	type place struct {
+		offset int64
+		former bool // in the log of the former primary alone
+	}
+	at := map[place]string{}
 	for _, d := range c.Deliveries {
-		id, known := at[d.Offset]
+		p := place{d.Offset, c.Promotion.Gapless && !c.bySuccessor(d) && d.From >= c.Promotion.Complete}
+		id, known := at[p]
 		c.judge("changed", !known || id == d.ID, false, "an offset had two messages", id, d.ID)
-		at[d.Offset] = d.ID
+		at[p] = d.ID
 	}
 }

@@ -343,8 +343,13 @@ func (p *pair) promote(e event, from, to *site) error {
 	p.Locked(func() { p.Promotion = record })
 	return p.Record(incident(promotion), func() error {
 		err := p.insist(e, to, func(n *testcluster.Node) error {
+			running := n.Node()
+			gapless := p.From != 0 && running != nil && !running.Broker().State().MayStore(meta.FeatureGaps)
 			r, err := standbyAPI(n).PromoteStandby(p.call(), &adminv1.PromoteStandbyRequest{Force: true})
-			p.Locked(func() { record.Complete = max(0, r.GetStandby().GetMissingSince().AsTime().Sub(p.Start)) })
+			p.Locked(func() {
+				record.Complete = max(0, r.GetStandby().GetMissingSince().AsTime().Sub(p.Start))
+				record.Gapless = record.Gapless || gapless
+			})
 			return err
 		})
 		p.direct(to)
