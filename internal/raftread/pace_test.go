@@ -97,3 +97,18 @@ func handOverWithout(t *testing.T, method string) {
 		t.Errorf("the transfer ended after %v and %d failed reads with %v, want a failure after some, and fewer than %d", time.Since(began), n, err, mostFailures)
 	}
 }
+
+type gaplessLog struct{ raft.LogStore }
+
+func (gaplessLog) IsMonotonic() bool { return true }
+
+// Raft empties a monotonic log when it installs a snapshot. Otherwise it would append after a gap.
+func TestPacedLogIsMonotonicIfItsStoreIs(t *testing.T) {
+	plain := raft.NewInmemStore()
+	for store, want := range map[raft.LogStore]bool{plain: false, gaplessLog{plain}: true} {
+		var paced raft.MonotonicLogStore = pacedLog{store, new(pace)}
+		if got := paced.IsMonotonic(); got != want {
+			t.Errorf("IsMonotonic() = %v around a %T, want %v", got, store, want)
+		}
+	}
+}
