@@ -46,8 +46,14 @@ func (h *History) CheckAlarms(probes []AlarmProbe) {
 // one that is blocked sends far less than one that is not.
 func (h *History) checkBlocked(alarm *Incident, q *Queue) {
 	first, bytes, counted := map[*Connection]*Publish{}, map[*Connection]int{}, map[*Connection]bool{}
+	sent := map[string]bool{}
 	for _, p := range q.Publishes {
+		resent := p.QoS == 2 && sent[p.ID]
+		sent[p.ID] = true
 		if p.From < alarm.From+AlarmTime || p.From >= alarm.To {
+			continue
+		}
+		if resent && first[p.By] == nil { // a session that has the message already only answers
 			continue
 		}
 		// A node blocks a connection as soon as it publishes, and handles what it has read by then.

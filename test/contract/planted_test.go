@@ -126,6 +126,14 @@ var tolerances = map[string]tolerance{
 		s.hold(Drain, "own", 20, 30)
 		s.CheckAlarms([]AlarmProbe{{Span: at(25), Node: either(planted, "own", "third"), Resource: "disk", Served: true}})
 	}},
+	"a resent message with QoS 2 blocks no connection": {"alarm", Traits{Type: Quorum}, false, func(s *sample, planted bool) {
+		s.hold(Alarm, "other", 3, 30)
+		resent := s.Publishes[0]
+		resent.Span, resent.QoS = at(8), either[uint8](planted, 2, 1)
+		attempt := &Publish{Span: Span{time.Second, Never}, Message: resent.Message, By: s.consumer}
+		s.Queues = []*Queue{{Publishes: append([]*Publish{attempt}, s.Publishes...)}}
+		s.CheckAlarms(nil)
+	}},
 	"a connection is one case of an alarm": {"alarm", Traits{Type: Quorum}, false, func(s *sample, planted bool) {
 		s.hold(Alarm, "other", 0, 30)
 		s.pass(Message{ID: "c"}, 32)
