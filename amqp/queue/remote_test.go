@@ -80,6 +80,29 @@ func TestDeliveriesWaitForALostConsumer(t *testing.T) {
 	})
 }
 
+func TestLostConsumerDoesNotShortenARetry(t *testing.T) {
+	settings := func(o *Options) {
+		o.Settings.AwaitsLost, o.Settings.Retry = 1000, Retry{Failed: true, Min: 5000, Max: 5000}
+	}
+	onFakeTime(t, settings, func(t *testing.T, q *Queue) {
+		failing, other, held := consume(t, q, newSink()), newSink(), []Range{{0, 0}}
+		publish(q, 0, 1, 10, true)
+		synctest.Wait()
+		q.Settle(&Settlement{Consumer: failing, Outcome: Requeue, Ranges: held})
+		q.Cancel(failing)
+		late := &Consumer{Receiver: newSink(), Returning: true, Held: held}
+		testmust.Succeed(t, q.Consume(late))
+		late.Lost.Store(true)
+		q.Cancel(late)
+		q.Settle(&Settlement{Consumer: late, Outcome: Cut, Ranges: held})
+		consume(t, q, other)
+		for _, want := range [][]uint64{nil, span(0, 1)} {
+			time.Sleep(4999 * time.Millisecond)
+			equal(t, "delivered to another", other.taken(), want)
+		}
+	})
+}
+
 func TestSuccessorHoldsTheGroupsOfItsDeliveries(t *testing.T) {
 	onFakeTime(t, func(o *Options) { o.Settings.Groups = &Grouping{By: "routing-key", MaxInFlight: 2} }, func(t *testing.T, q *Queue) {
 		former, back := &Consumer{Receiver: &sink{room: 2}, Tracked: true}, newSink()

@@ -103,7 +103,7 @@ func (bl *backlog) reclaim(held []Range, by *Consumer) (n int, void []Range) {
 		}
 		l := bl.of(r.First)
 		l.eachBlock(r, func(b *memBlock, lo, hi uint32) {
-			bl.q.retries.resumeIn(b, lo, hi)
+			bl.q.retries.lend(b, lo, hi)
 			for i := lo; i <= hi; i++ {
 				if !l.claimable(b, i) {
 					continue

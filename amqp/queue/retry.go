@@ -47,6 +47,7 @@ type blockRetries struct {
 	// times is ascending. A record that is removed early keeps its entry here but leaves waits.
 	times  []retryTime
 	heapAt int
+	lent   bool // times may have entries that retries.lend has kept
 }
 
 // retryTime is when a record is to be ready again: Unix milliseconds above retryIndexBits, and its
@@ -204,16 +205,38 @@ func (rt *retries) resume(r *blockRetries, list bitset, lo, hi uint32) {
 	})
 }
 
-// resumeIn makes the delayed records within [lo, hi] of b ready, so that a client can claim them.
+// resumeIn ends the delay of the records within [lo, hi] of b.
 func (rt *retries) resumeIn(b *memBlock, lo, hi uint32) {
-	r := b.retries
-	if r == nil || r.waits.countRange(lo, hi) == 0 {
-		return
+	rt.lend(b, lo, hi)
+	rt.recall(b, lo, hi)
+}
+
+// lend makes the delayed records within [lo, hi] of b ready, so that a client can claim them. It
+// keeps their times, because a node also claims deliveries only to give them back.
+func (rt *retries) lend(b *memBlock, lo, hi uint32) {
+	if r := b.retries; r != nil && r.waits.countRange(lo, hi) > 0 {
+		rt.resume(r, slices.Clone(r.waits), lo, hi)
+		r.lent = true
 	}
-	rt.resume(r, slices.Clone(r.waits), lo, hi)
-	// The old times must not apply if the records are delayed again.
-	r.times = slices.DeleteFunc(r.times, func(t retryTime) bool { return !r.waits.has(t.index()) })
+}
+
+// recall removes and returns the times that lend has kept for the records [lo, hi] of b, by index.
+// The records must not be delayed. Call it before they are delayed again.
+func (rt *retries) recall(b *memBlock, lo, hi uint32) map[uint32]int64 {
+	r := b.retries
+	if r == nil || !r.lent {
+		return nil
+	}
+	kept := make(map[uint32]int64)
+	r.times = slices.DeleteFunc(r.times, func(t retryTime) bool {
+		within := lo <= t.index() && t.index() <= hi
+		if within {
+			kept[t.index()] = t.at()
+		}
+		return within
+	})
 	rt.trimmed(r)
+	return kept
 }
 
 // trimmed restores the heap order after times were removed from r.

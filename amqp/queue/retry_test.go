@@ -339,6 +339,54 @@ func TestRetryClaimed(t *testing.T) {
 	}
 }
 
+// TestRetrySurvivesClaim has a node come back with deliveries of a consumer that it has cancelled.
+// Another consumer has failed on one of them meanwhile.
+func TestRetrySurvivesClaim(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		how  Outcome
+		wait int64 // from the claim
+	}{
+		{"cut", Cut, 600},
+		{"unseen", Return, 600},
+		{"failed again", Requeue, 2000},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			clock := newClock(1_000_000)
+			q, log := retrying(t, clock, Retry{Failed: true, Min: 1000, Max: 5000}, nil)
+			defer keepCommitting(log)()
+			publish(q, 1, 4, 10, true)
+			var held Range
+			for i := range 3 {
+				p, _, _, _ := q.Get(false)
+				if held.Last = p.First; i == 0 {
+					held.First = p.First
+				}
+			}
+			returned(q, nil, Cut, held.First, held.Last)
+			p, _, _, _ := q.Get(false)
+			returned(q, nil, Requeue, p.First, p.First)
+			status(t, q)
+
+			clock.Add(400)
+			if void, _, err := q.Claim([]Range{held}); len(void) != 0 || err != nil {
+				t.Fatalf("%v is void, %v", void, err)
+			}
+			returned(q, nil, c.how, held.First, held.First)
+			returned(q, nil, Cut, held.First+1, held.Last)
+			status(t, q)
+			clock.Add(c.wait - 1)
+			if st := status(t, q); st.Ready != 2 || st.Unacked != 0 || st.Delayed != 1 {
+				t.Fatalf("%+v, want 2 ready and 1 delayed", st)
+			}
+			clock.Add(1)
+			if st := status(t, q); st.Ready != 3 || st.Delayed != 0 {
+				t.Fatalf("%+v, want 3 ready", st)
+			}
+		})
+	}
+}
+
 // TestRetryConverted makes a replicated queue of a classic one while messages wait.
 func TestRetryConverted(t *testing.T) {
 	clock := newClock(1_000_000)

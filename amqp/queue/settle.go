@@ -132,9 +132,13 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if (q.set.fails(how) || q.set.Retry.delays(how) || (b.annotations != nil && how.byClient())) && !q.lenient() {
+		switch kept := q.retries.recall(b, lo, hi); {
+		case len(kept) > 0 && !how.byClient():
+			q.putOff(b, lo, hi, kept, 0)
+			q.log.markDirty(b)
+		case (q.set.fails(how) || q.set.Retry.delays(how) || (b.annotations != nil && how.byClient())) && !q.lenient():
 			exhausted = append(exhausted, q.countFailures(b, lo, hi, how)...)
-		} else {
+		default:
 			if q.opts.Replicated && how.byClient() {
 				q.countFree(b, lo, hi, how)
 			}
@@ -196,11 +200,21 @@ func (q *Queue) setAside(r Range) {
 	q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
 		b.touch()
 		b.redelivered.setRange(lo, hi, b.count)
-		for i := lo; i <= hi; i++ {
-			q.retries.add(b, newRetryTime(until, i))
-		}
-		b.subqueue.watchReturned(b, lo, hi)
+		q.putOff(b, lo, hi, q.retries.recall(b, lo, hi), until)
 	})
+}
+
+// putOff delays each of the records [lo, hi] of b to its time in kept, but at least to until. A
+// record without either is ready at once.
+func (q *Queue) putOff(b *memBlock, lo, hi uint32, kept map[uint32]int64, until int64) {
+	for i := lo; i <= hi; i++ {
+		if at := max(kept[i], until); at > 0 {
+			q.retries.add(b, newRetryTime(at, i))
+		} else {
+			b.subqueue.pushRequeued(b, i, i)
+		}
+	}
+	b.subqueue.watchReturned(b, lo, hi)
 }
 
 func (l *subqueue) pushRequeued(b *memBlock, lo, hi uint32) {
