@@ -111,15 +111,23 @@ func (n *commitNotifier) Close() error {
 	return n.Transport.Close()
 }
 
-// admit filters an incoming message through the gate and skipApplied.
+// admit filters an incoming message through the gate, skipApplied and skipSnapshot.
 func (n *commitNotifier) admit(rpc *raft.RPC) bool {
 	if !n.gate.admit(rpc) {
 		return false
 	}
 	n.log.Admit(rpc) // first: an entry that is applied may not be synced yet
-	if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		if r := n.raft.Load(); r != nil {
-			rpc.Command = skipApplied(request, r.AppliedIndex(), r.LastIndex())
+	r := n.raft.Load()
+	if r == nil {
+		return true
+	}
+	switch request := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		rpc.Command = skipApplied(request, r.AppliedIndex(), r.LastIndex())
+	case *raft.InstallSnapshotRequest:
+		if request.Term == r.CurrentTerm() && request.LastLogIndex < r.AppliedIndex() {
+			skipSnapshot(rpc, request, n.log)
+			return false
 		}
 	}
 	return true

@@ -222,7 +222,10 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot{f.state.Load()}, nil
 }
 
-// Restore implements raft.FSM.
+var errOlderSnapshot = errors.New("this member has applied more than the snapshot holds")
+
+// Restore implements raft.FSM. The state never goes back: the node would delete the queues that were
+// declared since. commitNotifier.admit lets an older snapshot through if entries overtake it.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	s, err := readSnapshot(r, f.version)
@@ -232,6 +235,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 			f.fail(err)
 		}
 		return err
+	}
+	if s.index < f.state.Load().index {
+		return errOlderSnapshot
 	}
 	f.commands, f.bytes = 0, 0
 	f.barsOlder.Store(s.MayStore(FeatureLogTail))

@@ -1,6 +1,12 @@
 package meta
 
-import "github.com/hashicorp/raft"
+import (
+	"io"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/raftlag"
+)
 
 // skipApplied removes the entries that this member has applied from a request that starts before
 // the end of its log.
@@ -20,4 +26,16 @@ func skipApplied(r *raft.AppendEntriesRequest, applied, last uint64) *raft.Appen
 	// This member's entries after the request may be stale.
 	rest.LeaderCommitIndex = min(r.LeaderCommitIndex, r.PrevLogEntry+uint64(len(r.Entries)))
 	return &rest
+}
+
+// skipSnapshot confirms a snapshot of entries that this member has applied, without installing it.
+//
+// A leader that has missed acknowledgements sends such a snapshot. Raft would take the state back to
+// it. If the member has a newer snapshot, the store deletes the received one and Raft fails, until
+// the leader has a newer one too.
+func skipSnapshot(rpc *raft.RPC, r *raft.InstallSnapshotRequest, log *raftlag.Log) {
+	_, _ = io.Copy(io.Discard, rpc.Reader) // the sender reads no response until then
+	err := log.Await(r.LastLogIndex)
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
+	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: header, Term: r.Term, Success: err == nil}, err)
 }

@@ -1,11 +1,15 @@
 package meta
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"io"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -53,6 +57,63 @@ func TestEntriesAgainBehindSnapshot(t *testing.T) {
 		}
 		propose(t, g, queue("later"))
 		net.same()
+	})
+}
+
+// TestSnapshotBehindTheMember sends a member a snapshot of less than it has applied, as a leader does
+// that has missed its answers.
+func TestSnapshotBehindTheMember(t *testing.T) {
+	t.Parallel()
+	t.Run("with its log", func(t *testing.T) { sendOlderSnapshot(t, false) })
+	t.Run("with a newer snapshot", func(t *testing.T) { sendOlderSnapshot(t, true) })
+}
+
+func sendOlderSnapshot(t *testing.T, compacted bool) {
+	onFakeTime(t, func(t *testing.T) {
+		net := newClusterWith(t, 3, noTrailingLogs)
+		lead, g := net.leader(), net.follower()
+		propose(t, lead, queue("before"))
+		old := lead.State()
+		propose(t, lead, queue("after"))
+		net.same()
+		if compacted {
+			testmust.Succeed(t, g.raft.Snapshot().Error())
+		}
+		index, data := g.State().index, snapshotBytes(t, old)
+		address, leader := g.raft.LeaderWithID()
+		request := raft.InstallSnapshotRequest{
+			RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(address)},
+			SnapshotVersion: raft.SnapshotVersionMax, Term: g.raft.CurrentTerm(),
+			LastLogIndex: old.index, LastLogTerm: old.term, Size: int64(len(data)),
+			Configuration: raft.EncodeConfiguration(lead.raft.GetConfiguration().Configuration()), ConfigurationIndex: 1,
+		}
+		id := g.opts.NodeID
+		_, caller := raft.NewInmemTransport("test")
+		caller.Connect(raft.ServerAddress(id), g.opts.Transport)
+		var answer raft.InstallSnapshotResponse
+		err := caller.InstallSnapshot(raft.ServerID(id), raft.ServerAddress(id), &request, &answer, bytes.NewReader(data))
+		if err != nil || !answer.Success {
+			t.Errorf("the leader gets %+v, %v, and would send the snapshot again", answer, err)
+		}
+		if now := g.State().index; now < index {
+			t.Fatalf("the state has gone back from entry %d to %d", index, now)
+		}
+		propose(t, g, queue("later"))
+		net.same()
+	})
+}
+
+func TestRestoreNeverGoesBack(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T) {
+		g := newClusterWith(t, 1, noTrailingLogs).leader()
+		old := snapshotBytes(t, g.State())
+		propose(t, g, queue("after"))
+		f := newFSM(g.opts.Logger, nil)
+		testmust.Succeed(t, f.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, g.State())))))
+		if err := f.Restore(io.NopCloser(bytes.NewReader(old))); !errors.Is(err, errOlderSnapshot) || f.state.Load().NumQueues() != 1 {
+			t.Errorf("got %v and %d queues, want a refusal and the queue", err, f.state.Load().NumQueues())
+		}
 	})
 }
 
