@@ -1,9 +1,12 @@
 package node
 
 import (
+	"runtime"
 	"runtime/metrics"
+	"sync"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/share"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -44,30 +47,64 @@ func (n *Node) divideMemory(h *headroom) {
 	n.broker.WatchKeys()
 }
 
-// lendMemory lets vhosts exceed their shares by the memory that is left, until the node stops. It
-// starts before the node imports its definitions.
-func (n *Node) lendMemory() {
+// lender lets vhosts exceed their shares by the memory that is left.
+type lender struct {
+	n *Node
+
+	mu        sync.Mutex
+	h         headroom
+	lastCycle uint64
+	lastLimit int64
+	exhausted bool // a collection has not made room
+}
+
+// lend renews the loan. mu is held.
+func (l *lender) lend() {
+	n := l.n
+	limit := n.input.Memory()
+	left := l.h.left(limit, n.input.Input()+n.input.Output.Used()+n.memory.Resident())
+	if l.h.cycles == l.lastCycle && limit == l.lastLimit {
+		return // the same bytes must not be lent twice
+	}
+	l.lastCycle, l.lastLimit = l.h.cycles, limit
+	n.memory.Lend(left)
+}
+
+// measure is a share.Lender that forces a collection, until that has once been of no use.
+func (l *lender) measure(fits func() bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.exhausted && !fits() {
+		runtime.GC()
+		l.lend()
+		l.exhausted = !fits()
+	}
+	return fits()
+}
+
+// lendMemory renews the loan at intervals until the node stops. The import of definitions uses up a
+// loan faster than that, so until imported is called, the node measures again before it refuses.
+func (n *Node) lendMemory() (imported func()) {
 	if n.cfg.Machine.Simulator != nil {
-		return
+		return func() {}
 	}
-	var h headroom
-	var lastCycle uint64
-	var lastLimit int64
-	lend := func() {
-		limit := n.input.Memory()
-		left := h.left(limit, n.input.Input()+n.input.Output.Used()+n.memory.Resident())
-		if h.cycles == lastCycle && limit == lastLimit {
-			return // the same bytes must not be lent twice
-		}
-		lastCycle, lastLimit = h.cycles, limit
-		n.memory.Lend(left)
-	}
-	lend()
+	l := &lender{n: n}
+	l.lend()
 	n.watch.Go(func() {
 		tick := clock.NewTicker(watchInterval)
 		defer tick.Stop()
 		for tasks.Await(tick.C(), n.stopWatch) {
-			lend()
+			l.mu.Lock()
+			l.lend()
+			l.mu.Unlock()
 		}
 	})
+	objects := &n.memory.Objects
+	objects.SetLender(new(share.Lender(l.measure)))
+	return func() {
+		for _, vhost := range objects.Large() {
+			objects.Fits(vhost, objects.Size()/8) // leaves its first clients some room
+		}
+		objects.SetLender(nil)
+	}
 }

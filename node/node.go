@@ -283,7 +283,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	n.beginStep(stepDefinitions)
 	n.warnOfStrayDirs()
 	n.watchDisk()
-	n.lendMemory()
+	imported := n.lendMemory()
 	n.watch.Go(n.followStage)
 	if err := n.openLogins(); err != nil {
 		return nil, err
@@ -291,6 +291,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	if err := n.gate.provision(ctx); err != nil {
 		return nil, err
 	}
+	imported()
 	o := serverOptions(cfg)
 	o.Budget, o.Outages = n.input, n.broker.Cluster()
 	o.Clock = n.broker.Cluster().Clock()

@@ -17,6 +17,7 @@ type Pool struct {
 
 	size, used atomic.Int64
 	loan       atomic.Int64 // bytes beyond size; see Lend
+	lender     atomic.Pointer[Lender]
 
 	mu    sync.Mutex
 	held  map[string]int64 // by tenant; no value is 0
@@ -47,6 +48,12 @@ func (p *Pool) Lend(free int64) {
 	p.loan.Store(max(loan, 0))
 }
 
+// Lender is asked before a tenant is refused. It may call Pool.Lend, and reports the last result of fits.
+type Lender func(fits func() bool) bool
+
+// SetLender sets the pool's lender, or removes it if l is nil.
+func (p *Pool) SetLender(l *Lender) { p.lender.Store(l) }
+
 // Size returns the value of Resize.
 func (p *Pool) Size() int64 { return p.size.Load() }
 
@@ -63,6 +70,14 @@ func (p *Pool) Held(tenant string) int64 {
 // Fits reports whether the tenant may take n more bytes. It reserves nothing, and takes no lock
 // while an eighth of the pool is free.
 func (p *Pool) Fits(tenant string, n int64) bool {
+	if p.fits(tenant, n) {
+		return true
+	}
+	ask := p.lender.Load()
+	return ask != nil && (*ask)(func() bool { return p.fits(tenant, n) })
+}
+
+func (p *Pool) fits(tenant string, n int64) bool {
 	size := p.Size()
 	left := max(size+p.loan.Load()-p.Used()-n, 0)
 	return left > size/8 || p.Held(tenant)+n <= 7*left

@@ -432,6 +432,9 @@ func TestLargeTenantUsesFreeMemory(t *testing.T) {
 	b := newBroker(t, "--memory-limit", "128MiB")
 	b.set("definitions.load", file)
 	b.start()
+	if all := fmt.Sprintf("created=%d ", len(bindings)); !strings.Contains(b.log(0), all) {
+		t.Errorf("the import has left out bindings: its log lacks %q", all)
+	}
 	declareMany(t, b.dial(), "reply", 1, nil)
 }
 
