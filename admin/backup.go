@@ -289,10 +289,13 @@ func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1
 	if err != nil {
 		return err
 	}
+	q := svc.broker.State().AnyQueue(first.GetVhost(), first.GetName())
+	if id := first.GetQueueId(); id != 0 && (q == nil || q.ID != id) {
+		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
+	}
 	if first.GetName() == meta.MQTTStore {
 		return svc.restoreRetained(ctx, &requestReader{next: first, receive: stream.Recv}, stream.SendAndClose)
 	}
-	q := svc.broker.State().AnyQueue(first.GetVhost(), first.GetName())
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue '%s' in vhost '%s'", first.GetName(), first.GetVhost())
 	}

@@ -118,6 +118,21 @@ func (f *fork) sort(b *backup.Backup, s *backup.Selection, out *Rejoined, fillab
 	})
 }
 
+// target is backup.Selection.Target in a later state. The cluster is in use, and may have given the
+// name of a queue or its vhost to another since the selection.
+func (f *fork) target(later *meta.State, vhost, queue string) uint64 {
+	if q := f.now.AnyQueue(vhost, queue); q != nil {
+		return q.ID
+	}
+	if v := f.now.VHost(vhost); v != nil && !later.HasVHost(v.Identity()) {
+		return math.MaxUint64 // which no queue has
+	}
+	if q := later.AnyQueue(vhost, queue); q != nil { // the rejoin has declared it
+		return q.ID
+	}
+	return 0
+}
+
 // fillable reports whether q waits for the node's former messages, and has no others.
 func (n *Node) fillable(q *meta.Queue) bool {
 	if q.Role() == meta.RoleMQTTStore {
@@ -150,6 +165,7 @@ func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *back
 		return never
 	})
 	s := f.missing()
+	s.Target = func(vhost, queue string) uint64 { return f.target(n.broker.State(), vhost, queue) }
 	out.OwnRoutes = f.neverHad(was.past.Routes)
 	if failed := f.sort(b, s, out, n.fillable); failed != nil || err != nil {
 		return cmp.Or(failed, err)

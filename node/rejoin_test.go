@@ -144,6 +144,38 @@ func TestForkAndRejoin(t *testing.T) {
 	})
 }
 
+// TestRejoinSparesASuccessor replaces a queue after the rejoin has decided to fill it.
+func TestRejoinSparesASuccessor(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		q := newQuorum(t)
+		home, ch := q.channel(t, 0), q.channel(t, 1)
+		home.declare("mail", nil)
+		home.send("", "mail", nil, "for the former owner")
+		q.stop(0)
+
+		cfg, log := q.Nodes[0].Offline()
+		ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+		defer cancel()
+		told := false
+		_, err := Rejoin(ctx, cfg, log, func(line string) {
+			if strings.HasPrefix(line, "Restoring") {
+				orPanic(ch.QueueDelete("mail", false, false, false))
+				ch.declare("mail", nil)
+				time.Sleep(time.Second)
+			}
+			told = told || strings.Contains(line, "'mail' in vhost '/' is gone")
+		})
+		noError(t, err)
+		q.start(0)
+		ch.holdsExactly(t, "mail")
+		if !told {
+			t.Error("the rejoin does not say that it has left out the queue")
+		}
+	})
+}
+
 // checksums describes the messages and the metadata in a data directory.
 func checksums(t *testing.T, dir string) map[string]uint32 {
 	sums := map[string]uint32{}

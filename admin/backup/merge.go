@@ -24,6 +24,8 @@ type Selection struct {
 	Now    time.Time
 	Exists func(destination meta.Name, queue bool) bool
 	Filled map[uint64]bool // the saved queues whose messages are restored
+	// Target returns the ID that the queue must have which gets the messages, or 0 if any will do.
+	Target func(vhost, queue string) uint64
 }
 
 // Merge restores a part of a verified backup of a whole cluster into a cluster that is in use. The

@@ -340,11 +340,14 @@ func (r *restoration) request(q *Queue) *adminv1.RestoreQueueRequest {
 	if r.opts.VHost != "" {
 		vhost = r.opts.As
 	}
-	moment := q.Moment
-	if s := r.merged; s != nil && !s.Now.IsZero() && moment.After(s.Now) {
-		moment = s.Now
+	first := &adminv1.RestoreQueueRequest{Vhost: vhost, Name: cmp.Or(r.queueAs, q.Name), Moment: timestamppb.New(q.Moment), Begun: r.frozen}
+	if s := r.merged; s != nil {
+		first.QueueId = s.Target(q.VHost, q.Name)
+		if !s.Now.IsZero() && q.Moment.After(s.Now) {
+			first.Moment = timestamppb.New(s.Now)
+		}
 	}
-	return &adminv1.RestoreQueueRequest{Vhost: vhost, Name: cmp.Or(r.queueAs, q.Name), Moment: timestamppb.New(moment), Begun: r.frozen}
+	return first
 }
 
 // open opens a stream to a queue. It first probes with empty ones until the queue has a leader.

@@ -948,7 +948,9 @@ type RestoreQueueRequest struct {
 	// As in BackupQueue, in the first part only. The guard begins anew.
 	UndoGuardSeconds uint32 `protobuf:"varint,9,opt,name=undo_guard_seconds,json=undoGuardSeconds,proto3" json:"undo_guard_seconds,omitempty"`
 	// The call follows BeginRestore. It is ABORTED if that restore has ended, since it would repeat messages. In the first part only.
-	Begun         bool `protobuf:"varint,10,opt,name=begun,proto3" json:"begun,omitempty"`
+	Begun bool `protobuf:"varint,10,opt,name=begun,proto3" json:"begun,omitempty"`
+	// If not 0, the call is NOT_FOUND unless the queue of that name has this ID. In the first part only.
+	QueueId       uint64 `protobuf:"varint,11,opt,name=queue_id,json=queueId,proto3" json:"queue_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1051,6 +1053,13 @@ func (x *RestoreQueueRequest) GetBegun() bool {
 		return x.Begun
 	}
 	return false
+}
+
+func (x *RestoreQueueRequest) GetQueueId() uint64 {
+	if x != nil {
+		return x.QueueId
+	}
+	return 0
 }
 
 // RestoredPast is what messages have behind them.
@@ -1615,7 +1624,7 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"nextOffset\"5\n" +
 	"\tSavedName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value\"\xef\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value\"\x8a\x03\n" +
 	"\x13RestoreQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1628,7 +1637,8 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x04keys\x18\b \x01(\fR\x04keys\x12,\n" +
 	"\x12undo_guard_seconds\x18\t \x01(\rR\x10undoGuardSeconds\x12\x14\n" +
 	"\x05begun\x18\n" +
-	" \x01(\bR\x05begun\"\xf0\x01\n" +
+	" \x01(\bR\x05begun\x12\x19\n" +
+	"\bqueue_id\x18\v \x01(\x04R\aqueueId\"\xf0\x01\n" +
 	"\fRestoredPast\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\bR\vredelivered\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12$\n" +
