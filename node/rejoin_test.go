@@ -163,7 +163,7 @@ func TestRejoinSparesASuccessor(t *testing.T) {
 			if strings.HasPrefix(line, "Restoring") {
 				orPanic(ch.QueueDelete("mail", false, false, false))
 				ch.declare("mail", nil)
-				time.Sleep(time.Second)
+				time.Sleep(time.Second) // the rejoining node applies both changes
 			}
 			told = told || strings.Contains(line, "'mail' in vhost '/' is gone")
 		})

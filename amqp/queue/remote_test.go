@@ -97,7 +97,7 @@ func TestLostConsumerDoesNotShortenARetry(t *testing.T) {
 		q.Settle(&Settlement{Consumer: late, Outcome: Cut, Ranges: held})
 		consume(t, q, other)
 		for _, want := range [][]uint64{nil, span(0, 1)} {
-			time.Sleep(4999 * time.Millisecond)
+			time.Sleep(4999 * time.Millisecond) // fake time: to just before the retry, then past it
 			equal(t, "delivered to another", other.taken(), want)
 		}
 	})

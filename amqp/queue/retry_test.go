@@ -359,7 +359,8 @@ func TestRetrySurvivesClaim(t *testing.T) {
 			var held Range
 			for i := range 3 {
 				p, _, _, _ := q.Get(false)
-				if held.Last = p.First; i == 0 {
+				held.Last = p.First
+				if i == 0 {
 					held.First = p.First
 				}
 			}
