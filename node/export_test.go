@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/metrics"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/store"
 )
@@ -38,4 +39,9 @@ func (n *Node) Administrator(ctx context.Context, given auth.Credentials) error 
 
 func (n *Node) Join(ctx context.Context, address string) ([]string, error) {
 	return n.join(ctx, address)
+}
+
+// RejoinTarget is fork.target for a rejoin that has chosen its queues in the state chosen.
+func RejoinTarget(chosen, later *meta.State, vhost, queue string) uint64 {
+	return (&fork{now: chosen}).target(later, vhost, queue)
 }

@@ -15,6 +15,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/datadir"
@@ -165,13 +167,40 @@ func TestRejoinSparesASuccessor(t *testing.T) {
 				ch.declare("mail", nil)
 				time.Sleep(time.Second) // the rejoining node applies both changes
 			}
-			told = told || strings.Contains(line, "'mail' in vhost '/' is gone")
+			told = told || strings.Contains(line, "'mail' in vhost '/' is gone") && strings.HasSuffix(line, "still in the backup")
 		})
 		noError(t, err)
 		q.start(0)
 		ch.holdsExactly(t, "mail")
 		if !told {
 			t.Error("the rejoin does not say that it has left out the queue")
+		}
+	})
+}
+
+// TestRejoinTargetOfADeclaredQueue covers the queues that the cluster lacks until the rejoin declares them.
+func TestRejoinTargetOfADeclaredQueue(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		b := c.node(0).Broker()
+		declare := func() uint64 {
+			_, _, err := b.Admin().DeclareQueue(t.Context(), "shop", cluster.QueueSpec{Name: "mail", Durable: true})
+			noError(t, err)
+			return b.State().Queue("shop", "mail").ID
+		}
+		c.commit(meta.PutVHost{VHost: meta.VHost{Name: "shop"}})
+		chosen := b.State()
+		own := declare()
+		if got := RejoinTarget(chosen, b.State(), "shop", "mail"); got != own {
+			t.Errorf("the messages go to queue %d, want the declared one, %d", got, own)
+		}
+
+		c.commit(meta.DeleteVHost{Name: "shop"})
+		c.commit(meta.PutVHost{VHost: meta.VHost{Name: "shop"}})
+		foreign := declare()
+		if got := RejoinTarget(chosen, b.State(), "shop", "mail"); got == foreign || got == 0 {
+			t.Errorf("the target %d lets the next tenant's queue %d take the messages", got, foreign)
 		}
 	})
 }

@@ -140,7 +140,7 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 			if status.Code(err) == codes.NotFound { // expired or deleted
 				r.progress = before
 				r.progress.Total -= countQueue(q.Name)
-				r.warn(fmt.Sprintf("queue '%s' in vhost '%s' is gone again, and its %d messages with it", q.Name, q.VHost, q.Messages))
+				r.warn(fmt.Sprintf("queue '%s' in vhost '%s' is gone again, and its %d messages with it; they are still in the backup", q.Name, q.VHost, q.Messages))
 				return nil
 			}
 			if err != nil {
