@@ -43,7 +43,16 @@ func (p *pair) removeNode() error {
 	p.await("operation", func() error {
 		return failure(others[0].Admin().RemoveNode(p.call(), &adminv1.RemoveNodeRequest{Node: lost.Name, Force: true}))
 	})
+	p.renewAddresses() // late, so the copies of the lost queues have to outlast it
 	return p.handBack(removedNode, h)
+}
+
+// renewAddresses does what the manual asks for after nodes have left. Each site knows only the
+// addresses that it was given, and the last of those nodes may be about to go.
+func (p *pair) renewAddresses() {
+	if _, other := p.sites(); p.plans(leave) {
+		p.require("command", p.insist(event{Part: standby}, other, p.follow))
+	}
 }
 
 // handBack requires that the standby tells of what it keeps, that one command returns it, and that the
@@ -78,6 +87,7 @@ func (p *pair) victim(kind part) (n *testcluster.Node, others []*testcluster.Nod
 func (p *pair) switchWithoutNode() error {
 	p.deleteAll()
 	down, others := p.victim(nodeDown)
+	p.renewAddresses()
 	h := p.newHoard(others[0])
 	h.fill(down, 0)
 	h.fill(down, restTime)
