@@ -113,6 +113,34 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 	return mq.engines.handle(r.Queue), nil
 }
 
+// leadVerifier returns mqttstore.Options.VerifyLead for a store. Raft's lease does not cover a
+// suspended process, nor broken links, after which the other members elect a leader at once.
+func (mq *MQTT) leadVerifier(store uint64, lead queue.Lead) func() {
+	pauses := lead.Pauses()
+	return func() {
+		before := pauses
+		if pauses = lead.Pauses(); pauses != before || !mq.reachesMajority(store) {
+			lead.ProposeNoop()
+		}
+	}
+}
+
+// reachesMajority reports whether most members of a store's group answer this node.
+func (mq *MQTT) reachesMajority(store uint64) bool {
+	s := mq.cluster.State()
+	q := s.QueueByID(store)
+	if q == nil || s.ReplicaGroup(q.Group) == nil {
+		return false
+	}
+	members, reached := s.ReplicaGroup(q.Group).Members, 0
+	for _, node := range members {
+		if (willNodes{mq.cluster}).Reachable(node) {
+			reached++
+		}
+	}
+	return 2*reached > len(members)
+}
+
 func (mq *MQTT) newEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
 	routes := func() *routing.VHost { return mq.routing.Load().VHost(q.VHost) }
 	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log.(mqttstore.Log), States: o.Recovered.States, Limit: mq.opts.MaxRetainedBytes,
@@ -122,7 +150,7 @@ func (mq *MQTT) newEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
 			return awaits != nil && (*awaits)()
 		},
 		Routes: routes, Spawn: mq.tasks.Spawn, Logger: mq.log.With("vhost", q.VHost),
-		Nodes: willNodes{mq.cluster}, Budget: &mq.budget,
+		Nodes: willNodes{mq.cluster}, Budget: &mq.budget, VerifyLead: mq.leadVerifier(q.ID, o.Lead),
 		PublishWill: func(ctx context.Context, by mqttstore.Author, data []byte) bool {
 			if !mq.serves() { // it would be outdated by the time that a standby serves
 				return mq.cluster.State().Pairing().Role == meta.Standby

@@ -5,8 +5,9 @@
 // The data are state values (block.State) in the Raft log of an internal quorum queue that never
 // holds a message. The store therefore has that queue's failover, membership changes and repair. An
 // [Engine] runs on the queue's leader for one epoch. Each node reaches it through its [Client],
-// which sends the operations of all connections in batches. Reads cost no Raft entry. Every copy of
-// the log has the states in memory, so the stores of a node share a [Budget].
+// which sends the operations of all connections in batches. Reads cost no Raft entry, unless the
+// leader has a reason to doubt that it still leads. Every copy of the log has the states in memory,
+// so the stores of a node share a [Budget].
 //
 // # Exactly once
 //

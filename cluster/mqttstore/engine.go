@@ -29,7 +29,7 @@ type Log interface {
 	State(queue, name uint64) string
 }
 
-// Options configure an Engine. All fields but Limit, States and Clock must be set.
+// Options configure an Engine. All fields but Limit, States, VerifyLead and Clock must be set.
 type Options struct {
 	ID     uint64 // of the store's queue
 	VHost  string
@@ -50,6 +50,9 @@ type Options struct {
 	Nodes  Nodes
 	// PublishWill publishes Will.Data, or gives up on it. It returns false if it cannot try yet.
 	PublishWill func(ctx context.Context, by Author, data []byte) bool
+	// VerifyLead precedes each request. If another leader may have been elected, it submits an entry
+	// to Log, for which the answer then waits. It must not block.
+	VerifyLead func()
 	// Spawn runs a task in a goroutine, unless the node is stopping.
 	Spawn  func(task func()) bool
 	Logger *slog.Logger
@@ -141,6 +144,9 @@ func (e *Engine) Stop() {
 
 // Serve implements queue.Service.
 func (e *Engine) Serve(request any) any {
+	if e.opts.VerifyLead != nil {
+		e.opts.VerifyLead()
+	}
 	if m, ok := request.(*enginev1.ChangeRequest); ok {
 		return e.serveChanges(m)
 	}

@@ -1,6 +1,7 @@
 package protocols
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -66,6 +67,30 @@ func TestReadingRetainedCostsNoRaftEntry(t *testing.T) {
 			s.dial(fmt.Sprint(i)).subscribe(1, "a/#").take("a/b", "x", 1)
 		}
 		s.equal("indexes", indexes(), before)
+	})
+}
+
+// The other nodes elect a leader as soon as their links break, while the old one still has its lease.
+func TestDeposedLeaderServesNoOldRetainedMessage(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 3)
+		old, other := mqttSiteAt(t, c.Nodes[0]), mqttSiteAt(t, c.Nodes[1])
+		old.dial("first").publish(retained("t", "old", 1))
+		store := old.Broker().State().AnyQueue("/", meta.MQTTStore)
+		old.equal("the store's leader", old.Broker().Leaders().LeaderOf(store), old.Broker().Cluster().NodeID())
+		writer := other.dial("writer")
+
+		c.Isolate(old.host)
+		for _, n := range c.Nodes[1:] {
+			c.Reset(old.host, n)
+		}
+		old.equal("refused", writer.publish(retained("t", "new", 1)).Failed(), false)
+		defer time.AfterFunc(time.Second, c.Heal).Stop()
+		page := must(old.Broker().MQTT().Store().Page("/", "t", ""))
+		if len(page.Messages) != 1 || !bytes.HasSuffix(page.Messages[0].Record, []byte("new")) {
+			t.Errorf("the former leader reads %q, want the confirmed change", page.Messages)
+		}
 	})
 }
 
