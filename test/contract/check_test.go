@@ -92,6 +92,11 @@ func (s *sample) strike(effect Effect, node string, second time.Duration) {
 	s.Incidents = append(s.Incidents, &Incident{Span: at(second), Effect: effect, Nodes: []string{node}})
 }
 
+// refuseLogin adds a connection whose login fails at second 30, after a wait.
+func (s *sample) refuseLogin(wait time.Duration) {
+	s.Connections = append(s.Connections, &Connection{Span: Span{(30 - wait) * time.Second, 30 * time.Second}, Node: "own", Prefetch: 1, Err: ErrLogin})
+}
+
 // handBack repeats a message after a node has crashed with a disk in that state, and a switchover.
 func (s *sample) handBack(disk Effect, switchover time.Duration) {
 	s.repeat(true)
@@ -232,6 +237,9 @@ func TestRules(t *testing.T) {
 		{"offset reused", "changed", Traits{Type: Stream}, func(s *sample) { s.Reread[0].ID, s.Reread[1].ID = "b", "a" }},
 		{"not saved", "backup", Traits{Type: Classic}, func(s *sample) { s.Backup = at(10) }},
 		{"nacked", "interrupted", Traits{Type: Quorum}, func(s *sample) { s.Publishes[0].Outcome = Refused }},
+		{"login held on an isolated node", "", Traits{Type: Quorum}, func(s *sample) { s.refuseLogin(5); s.strike(Isolate, "own", 29) }},
+		{"login refused at once on an isolated node", "interrupted", Traits{Type: Quorum}, func(s *sample) { s.refuseLogin(1); s.strike(Isolate, "own", 29) }},
+		{"login held without a fault", "interrupted", Traits{Type: Quorum}, func(s *sample) { s.refuseLogin(5) }},
 		{"disconnected", "interrupted", Traits{Type: Quorum}, func(s *sample) { s.consumer.To, s.consumer.Err = time.Minute, errors.New("EOF") }},
 	} {
 		s := newSample(c.traits)

@@ -12,6 +12,8 @@ const (
 	homeWait = 50 * time.Second
 	// publishTimeout is the setting quorum.publish_timeout.
 	publishTimeout = 30 * time.Second
+	// loginWait is how long a node whose metadata may be behind holds a login before it refuses it.
+	loginWait = 5 * time.Second
 )
 
 // checkInterruptions requires a cause for each nack and each broken connection. A client of a
@@ -47,6 +49,7 @@ func (c *checker) checkInterruptions() {
 			conn.Prefetch == 0 && c.lasted(last, publishTimeout)
 		excused := full && conn.Prefetch == 0 || c.mayInterrupt(conn, last) || c.Deleted(c.Name, last) ||
 			leaderless && c.doubts(noLeader, "").touch(Span{conn.To, conn.To}) ||
+			errors.Is(conn.Err, ErrLogin) && c.lasted(conn.Span, loginWait) && c.doubts(heldClient, conn.Node).touch(Span{conn.To, conn.To}) ||
 			strings.Contains(text, "partial tx completion") && c.troubled(last) // others may have got what it held
 		excused = excused && !(errors.Is(conn.Err, ErrCancelled) && c.mustOutlast(conn, last))
 		c.judge("interrupted", false, excused, "a connection ended without cause\n  "+conn.String())

@@ -112,6 +112,9 @@ type Connection struct {
 // ErrDeclare is in the error of a connection that ended in a passive declare of its queue.
 var ErrDeclare = errors.New("declare")
 
+// ErrLogin is in the error of a connection that ended before it was open.
+var ErrLogin = errors.New("login")
+
 func (c *Connection) String() string {
 	return fmt.Sprintf("%v %s@%s connected, prefetch %d: %v", c.Span, c.Name, c.Node, c.Prefetch, c.Err)
 }

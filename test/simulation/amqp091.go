@@ -21,7 +21,7 @@ type channel struct {
 func openChannel(s *socket, vhost string) (channel, error) {
 	c, err := amqp.Open(s, amqp.Config{SASL: []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: user}}, Vhost: vhost, Locale: "en_US"})
 	if err != nil {
-		return channel{}, err
+		return channel{}, inLogin(err)
 	}
 	ch, err := c.Channel()
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 func openSession(s *socket, vhost string) (*amqp10.Session, error) {
 	c, err := amqp10.NewConn(s.ctx, s, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, user), HostName: "vhost:" + vhost})
 	if err != nil {
-		return nil, err
+		return nil, inLogin(err)
 	}
 	return c.NewSession(s.ctx, nil)
 }

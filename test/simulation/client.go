@@ -52,6 +52,9 @@ func (c *client) reconnect(ctx context.Context, serve func(*socket, *contract.Co
 
 var errLeft = errors.New("the client has left")
 
+// inLogin marks the error of a handshake, if there is one.
+func inLogin(err error) error { return unless(err == nil, "%w: %w", contract.ErrLogin, err) }
+
 func (c *client) protocol() contract.Protocol {
 	switch c.kind {
 	case publish10, consume10:

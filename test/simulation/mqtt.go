@@ -30,7 +30,7 @@ func (c *client) openMQTT(s *socket, vhost, id string, resumes bool, properties 
 	if err == nil && persistent && resumes && !conn.Connack.SessionPresent {
 		c.Violate("lost", "the session of %s at %v", c.name, c.Now())
 	}
-	return conn, err
+	return conn, inLogin(err)
 }
 
 var qos = map[part]uint8{publishQoS1: 1, publishQoS2: 2}

@@ -15,7 +15,7 @@ func openSTOMP(s *socket, vhost string) (*teststomp.Client, error) {
 	if err == nil {
 		_, err = c.Expect("CONNECTED")
 	}
-	return c, err
+	return c, inLogin(err)
 }
 
 func (p *publisher) dialSTOMP(s *socket) (sender, error) {

@@ -19,7 +19,8 @@ func openStream(s *socket, vhost string, o streamclient.Options) (*streamclient.
 			s.cancel()
 		}
 	}
-	return streamclient.Open(s.ctx, s, o)
+	c, err := streamclient.Open(s.ctx, s, o)
+	return c, inLogin(err)
 }
 
 // dialStream declares a named publisher, whose repeated messages the stream must drop.
