@@ -7,6 +7,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -210,7 +211,8 @@ func (p *pair) rollBack() error {
 var recopied = regexp.MustCompile(`a queue is copied again.* vhost=(\S+).*`)
 
 // checkRecopies requires a cause for each copy that was replaced. A former primary has not stored its
-// transient messages, so its restart leaves holes in their queues.
+// transient messages, so its restart leaves holes in their queues, and in those of their links. A standby
+// that is interrupted between a deleted queue and its successor reports the successor's copy as gone.
 func (p *pair) checkRecopies(log string) {
 	var restarted bool
 	p.Locked(func() {
@@ -220,6 +222,11 @@ func (p *pair) checkRecopies(log string) {
 		}
 	})
 	again := recopied.FindAllStringSubmatch(log, -1)
-	unexplained := slices.ContainsFunc(again, func(m []string) bool { return !restarted || !p.Lanes[m[1]].has(transient) })
+	unexplained := slices.ContainsFunc(again, func(m []string) bool {
+		lane := p.Lanes[strings.TrimSuffix(m[1], upstreamSuffix)]
+		holes := restarted && lane.has(transient)
+		successor := lane.has(deletions) && strings.HasSuffix(m[0], "its copy is gone\" vhost="+m[1]+" queue="+secondQueue)
+		return !holes && !successor
+	})
 	p.Judge("copied again", len(again) == 0, p.plans(rejoin) || (len(again) > 0 && !unexplained), "%q", again)
 }

@@ -96,10 +96,13 @@ const (
 	subscriberID  = "subscriber"
 )
 
+// upstreamSuffix ends the name of the vhost from which a lane's link takes its messages.
+const upstreamSuffix = "-upstream"
+
 // source returns the virtual host of the publishers.
 func (l *lane) source() string {
 	if l.has(links...) {
-		return l.vhost + "-upstream"
+		return l.vhost + upstreamSuffix
 	}
 	return l.vhost
 }

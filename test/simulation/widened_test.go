@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"io/fs"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,8 +20,9 @@ func (n *failsOnce) Start() (err error) {
 	return err
 }
 
-// widened has a row for each tolerance in the simulation's own rules. It judges what the rule lets pass,
-// or with planted a fault just beyond that. Package contract has such a table too.
+// widened has a row for each tolerance in the simulation's own rules, named by the rule up to a comma.
+// It judges what the rule lets pass, or with planted a fault just beyond that. Package contract has such
+// a table too.
 var widened = map[string]func(p *pair, planted bool){
 	"one primary": func(p *pair, planted bool) {
 		p.suffer(isolate, "n1")
@@ -34,7 +36,12 @@ var widened = map[string]func(p *pair, planted bool){
 		p.Lanes = map[string]parts{"a": {classic, transient}, "b": {classic}}
 		p.suffer(switchover)
 		p.suffer(restart, "n1")
-		p.checkRecopies("a queue is copied again vhost=a\n" + given(planted, "a queue is copied again vhost=b\n"))
+		p.checkRecopies("a queue is copied again vhost=a\na queue is copied again vhost=a-upstream\n" + given(planted, "a queue is copied again vhost=b\n"))
+	},
+	"copied again, after a deletion": func(p *pair, planted bool) {
+		const gone = `msg="a queue is copied again, because its copy is gone" vhost=a queue=`
+		p.Lanes = map[string]parts{"a": {classic, deletions}}
+		p.checkRecopies(gone + secondQueue + "\n" + given(planted, gone+"main\n"))
 	},
 	"vault once": func(p *pair, planted bool) {
 		p.suffer(rejoin, "n1")
@@ -68,13 +75,14 @@ func (p *pair) suffer(kind part, nodes ...string) {
 
 func TestWidenedRulesFindPlanted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for rule, judge := range widened {
+		for name, judge := range widened {
+			rule, _, _ := strings.Cut(name, ",")
 			for _, planted := range []bool{false, true} {
 				p := &pair{world: new(world)}
 				p.Start = time.Now()
 				judge(p, planted)
 				if (result{Violations: p.Violations}).breaks(rule) != planted {
-					t.Errorf("%s, planted=%t: got %v", rule, planted, p.Violations)
+					t.Errorf("%s, planted=%t: got %v", name, planted, p.Violations)
 				}
 			}
 		}
