@@ -61,7 +61,10 @@ func (c *checker) checkLength(waits []wait) {
 		blocks: c.Overflow == BlockPublish,
 		lapses: func(p *Publish) bool {
 			// "A newly elected leader [...] holds back dead letters and due messages, even beyond a drop-head limit."
-			return c.Overflow != RejectPublish && c.failedOver(Span{p.To, p.To})
+			// "So does a queue whose node may be behind."
+			now := Span{p.To, p.To}
+			behind := c.Overflow == DropHead && c.DeadLetters != "" && c.doubts(heldClient, "").touch(now)
+			return behind || c.Overflow != RejectPublish && c.failedOver(now)
 		},
 	}, waits)
 }

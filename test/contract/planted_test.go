@@ -76,6 +76,12 @@ var tolerances = map[string]tolerance{
 		s.Publishes[1].QoS = 2
 		s.pass(Message{ID: either(planted, "b", "c"), QoS: 2}, 12).Marked = true
 	}},
+	"a node that is behind keeps what it should dead-letter": {"length", Traits{Type: Quorum, MaxLength: 1, Overflow: DropHead, DeadLetters: Quorum}, true, func(s *sample, planted bool) {
+		s.strike(Stall, "other", 8)
+		if planted {
+			s.DeadLetters = ""
+		}
+	}},
 	"the copies of a message fill a queue": {"dropped", Traits{Type: Quorum, MaxLength: 2, Overflow: DropHead, DeadLetters: Quorum}, false, func(s *sample, planted bool) {
 		s.bury("maxlen", 11)
 		s.Copies = map[string]int{"a": either(planted, 2, 1)}
