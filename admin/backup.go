@@ -356,6 +356,7 @@ func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1
 type restoring struct {
 	engine  *queue.Queue
 	shift   int64 // milliseconds since the messages were saved
+	began   int64 // Unix milliseconds
 	parts   requestReader
 	receipt *queue.Receipt
 	flow    restoreFlow
@@ -406,7 +407,7 @@ func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue,
 	if err := svc.checkUnfinished(first); err != nil {
 		return 0, err
 	}
-	r := &restoring{engine: engine, shift: svc.ageOf(first), keysFollow: first.GetKeysFollow(),
+	r := &restoring{engine: engine, shift: svc.ageOf(first), began: svc.broker.Cluster().Clock().Time().UnixMilli(), keysFollow: first.GetKeysFollow(),
 		parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
 	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
 	r.receipt = queue.NewReceipt(1, 1)
@@ -478,7 +479,8 @@ func keepUsed(engine *queue.Queue) (stop func()) {
 func (r *restoring) restore(ctx context.Context, count uint32, records []byte) error {
 	p := &queue.Publication{}
 	for range count {
-		block.ShiftTimes(records, r.shift)
+		// A backup that a wrong clock has dated too early would put the arrival into the future.
+		block.ShiftTimes(records, min(r.shift, r.began-block.ArrivedOf(records)))
 		var m block.Record
 		n, err := block.Parse(records, nil, &m)
 		if err != nil {

@@ -205,6 +205,36 @@ func TestRejoinTargetOfADeclaredQueue(t *testing.T) {
 	})
 }
 
+// TestRejoinOnAClockThatIsBehind has the node date its backup an hour before the messages in it.
+func TestRejoinOnAClockThatIsBehind(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		const wait = 20 * time.Second
+		q := newQuorum(t)
+		home, ch := q.channel(t, 0), q.channel(t, 1)
+		home.declare("expired", nil)
+		home.declare("brief", amqp.Table{"x-message-ttl": wait.Milliseconds(), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "expired"})
+		home.send("", "brief", nil, "an offer")
+		home.declare("jobs", amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": wait.Milliseconds()})
+		home.send("", "jobs", nil, "a job")
+		job, _, err := home.Get("jobs", false)
+		noError(t, err)
+		noError(t, job.Reject(true))
+		home.holdsExactly(t, "jobs")
+		q.stop(0)
+
+		q.Nodes[0].JumpClock(-time.Hour)
+		cfg, log := q.Nodes[0].Offline()
+		_, err = Rejoin(t.Context(), cfg, log, func(string) {})
+		noError(t, err)
+		q.start(0)
+		time.Sleep(wait + time.Second)
+		ch.holdsExactly(t, "expired", "an offer")
+		ch.holdsExactly(t, "jobs", "a job")
+	})
+}
+
 // checksums describes the messages and the metadata in a data directory.
 func checksums(t *testing.T, dir string) map[string]uint32 {
 	sums := map[string]uint32{}

@@ -124,8 +124,12 @@ func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 			b.redelivered.setRange(lo, hi, b.count)
 		}
 		if past.RetryDelay > 0 && counts.total() > 0 && q.countsAttempts() {
+			delay := past.RetryDelay
+			if longest := q.set.Retry.Max; longest > 0 { // a clock that was behind has saved more
+				delay = min(delay, longest)
+			}
 			for i := lo; i <= hi; i++ {
-				if q.retries.restore(b, uint64(newRetryTime(q.opts.Now()+past.RetryDelay, i))) {
+				if q.retries.restore(b, uint64(newRetryTime(q.opts.Now()+delay, i))) {
 					l.unready(b, i, 1)
 				}
 			}
