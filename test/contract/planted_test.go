@@ -82,6 +82,12 @@ var tolerances = map[string]tolerance{
 			s.DeadLetters = ""
 		}
 	}},
+	"a node ends with QoS 2 messages that its full disk has refused": {"repeat", Traits{Type: Classic}, true, func(s *sample, planted bool) {
+		s.repeat(false)
+		s.Publishes[1].QoS = 2
+		s.strike(Alarm|Stall, "own", 9)
+		s.strike(Crash, either(planted, "own", "other"), 12)
+	}},
 	"the copies of a message fill a queue": {"dropped", Traits{Type: Quorum, MaxLength: 2, Overflow: DropHead, DeadLetters: Quorum}, false, func(s *sample, planted bool) {
 		s.bury("maxlen", 11)
 		s.Copies = map[string]int{"a": either(planted, 2, 1)}

@@ -33,7 +33,15 @@ func (c *checker) renumbered(p *Publish, by time.Duration) bool {
 	if c.Linked {
 		way = ""
 	}
-	return p.QoS == 2 && c.doubts(lostNumbers, way).touch(Span{p.From, by})
+	s := Span{p.From, by}
+	// "If the node stops while such writes are refused, the source sends the messages again, without redelivered."
+	unstored := func(i *Incident) bool { return i.Overlaps(s) && !c.replicated(i.To) && c.stopsWhileFull(i) }
+	return p.QoS == 2 && (c.doubts(lostNumbers, way).touch(s) || slices.ContainsFunc(c.Incidents, unstored))
+}
+
+// stopsWhileFull reports whether i is a full disk whose node ends before it has made up for the writes.
+func (h *History) stopsWhileFull(i *Incident) bool {
+	return i.Effect == Alarm|Stall && h.During(Span{i.From, i.To + noticeTime}, Crash|Stop, i.Nodes...)
 }
 
 // seesCopies reports whether a consumer can tell by Delivery.Relayed which copy it has.
@@ -158,7 +166,7 @@ func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
 // that a full disk has refused during a switchover, because only then does the standby get those.
 func (h *History) HandBacks(s Span) (n int) {
 	for _, i := range h.Incidents {
-		wentBack := i.Effect == Alarm|Stall && h.During(i.Span, Switch) && h.During(Span{i.From, i.To + noticeTime}, Crash|Stop, i.Nodes...)
+		wentBack := h.stopsWhileFull(i) && h.During(i.Span, Switch)
 		if (wentBack || i.Effect&Refill != 0) && i.Overlaps(s) && h.During(Span{i.From, s.To}, Switch) {
 			n++
 		}
