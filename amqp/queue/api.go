@@ -254,6 +254,9 @@ type Range struct{ First, Last uint64 }
 
 // Settlement settles deliveries of one consumer, or of basic.get when Consumer is nil. Ranges must
 // not be changed after the call.
+//
+// One without ranges waits until the earlier ones are durable. Only for an Ack does a classic queue
+// answer as soon as it has handled them.
 type Settlement struct {
 	Handle   Handle // the queue; reserved for the creator of the settlement
 	Consumer *Consumer

@@ -70,7 +70,7 @@ func (q *Queue) settle(s *Settlement) {
 	}
 	switch {
 	case s.Done == nil:
-	case len(s.Ranges) == 0 && !q.opts.Replicated:
+	case len(s.Ranges) == 0 && s.Outcome == Ack && !q.opts.Replicated:
 		// only waits for earlier settlements to be handled
 		s.Done()
 	default:

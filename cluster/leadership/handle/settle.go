@@ -318,6 +318,9 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 				keep = append(keep, s)
 			}
 		case q.engineID.classic() && s.done != nil:
+			if len(rest) == 0 { // the queue has handled it, but may not have stored that yet
+				out.Outcome = queue.Drop
+			}
 			q.askDurable(out, s.number)
 			fallthrough
 		default:
