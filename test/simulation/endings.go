@@ -51,7 +51,11 @@ func (p *pair) checkHalts() {
 			halts = append(halts, contract.Span{From: at - 5*time.Millisecond - 6*p.Latency, To: at + switchTime})
 		}
 	}
-	p.require("setup", unless(len(halts) > 0 || !p.plans(switchover), "no primary has logged that it yields"))
+	var crashed bool // the node that stores the role may end before it logs it
+	p.Locked(func() {
+		crashed = slices.ContainsFunc(p.Incidents, func(i *contract.Incident) bool { return part(i.Name) == switchover && p.During(i.Span, contract.Crash) })
+	})
+	p.require("setup", unless(len(halts) > 0 || !p.plans(switchover) || crashed, "no primary has logged that it yields"))
 	for _, halt := range halts {
 		p.CheckHalt(halt)
 	}
