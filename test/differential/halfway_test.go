@@ -53,11 +53,14 @@ func (g *generator) restart() {
 // of queue, which decides whether it applies.
 func (g *generator) rivalPolicies() {
 	q := g.newQueue(pick(g, "classic", "quorum", "quorum"), object{})
+	limits := map[string]int{}
 	for priority := range pick(g, 1, 2, 2) {
 		definition := pick(g, object{}, object{"queue-version": 2}, object{"queue-version": 2}, object{"queue-mode": "lazy"},
 			object{"delivery-limit": 50}, object{"max-age": "1D"})
-		definition["max-length"] = 4 - 2*priority
-		g.request("guest", "PUT", "policies/~/"+g.newName("rival"),
+		name := g.newName("rival")
+		limits[name] = 4 - 2*priority
+		definition["max-length"] = limits[name]
+		g.request("guest", "PUT", "policies/~/"+name,
 			object{"pattern": "^" + q.name + "$", "apply-to": "queues", "priority": priority, "definition": definition})
 	}
 	fill := func(n int) {
@@ -65,7 +68,11 @@ func (g *generator) rivalPolicies() {
 			g.mark(target{key: q.name})
 		}
 		g.add("look at "+q.name, func(s *side) {
-			s.facts.note("messages under the policies of "+q.name, fmt.Sprint(s.depth(q.name), " by ", s.describe(q.name).GetPolicy()))
+			policy := s.describe(q.name).GetPolicy()
+			if limit, ok := limits[policy]; ok { // after a restart, the head is dropped once it is read from the disk
+				poll(func() bool { return s.depth(q.name) <= limit })
+			}
+			s.facts.note("messages under the policies of "+q.name, fmt.Sprint(s.depth(q.name), " by ", policy))
 		})
 	}
 	fill(5)
