@@ -53,14 +53,11 @@ func (g *generator) restart() {
 // of queue, which decides whether it applies.
 func (g *generator) rivalPolicies() {
 	q := g.newQueue(pick(g, "classic", "quorum", "quorum"), object{})
-	limits := map[string]int{}
 	for priority := range pick(g, 1, 2, 2) {
 		definition := pick(g, object{}, object{"queue-version": 2}, object{"queue-version": 2}, object{"queue-mode": "lazy"},
 			object{"delivery-limit": 50}, object{"max-age": "1D"})
-		name := g.newName("rival")
-		limits[name] = 4 - 2*priority
-		definition["max-length"] = limits[name]
-		g.request("guest", "PUT", "policies/~/"+name,
+		definition["max-length"] = 4 - 2*priority
+		g.request("guest", "PUT", "policies/~/"+g.newName("rival"),
 			object{"pattern": "^" + q.name + "$", "apply-to": "queues", "priority": priority, "definition": definition})
 	}
 	fill := func(n int) {
@@ -68,11 +65,7 @@ func (g *generator) rivalPolicies() {
 			g.mark(target{key: q.name})
 		}
 		g.add("look at "+q.name, func(s *side) {
-			policy := s.describe(q.name).GetPolicy()
-			if limit, ok := limits[policy]; ok { // after a restart, the head is dropped once it is read from the disk
-				poll(func() bool { return s.depth(q.name) <= limit })
-			}
-			s.facts.note("messages under the policies of "+q.name, fmt.Sprint(s.depth(q.name), " by ", policy))
+			s.facts.note("messages under the policies of "+q.name, fmt.Sprint(s.depth(q.name), " by ", s.describe(q.name).GetPolicy()))
 		})
 	}
 	fill(5)
