@@ -24,7 +24,7 @@ func TestCommitAcrossALinkReset(t *testing.T) {
 		c.Nodes[0].HangDisk()
 		committed := make(chan error, 1)
 		go func() { committed <- tx.TxCommit() }()
-		time.Sleep(100 * time.Millisecond) // the acknowledgement reaches the queue
+		time.Sleep(100 * time.Millisecond) // fake time: the acknowledgement reaches the queue
 		c.Reset(c.Nodes[0], c.Nodes[1])
 		select {
 		case err := <-committed:

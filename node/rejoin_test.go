@@ -229,7 +229,7 @@ func TestRejoinOnAClockThatIsBehind(t *testing.T) {
 		_, err = Rejoin(t.Context(), cfg, log, func(string) {})
 		noError(t, err)
 		q.start(0)
-		time.Sleep(wait + time.Second)
+		time.Sleep(wait + time.Second) // fake time: the TTL and the delay start again at most
 		ch.holdsExactly(t, "expired", "an offer")
 		ch.holdsExactly(t, "jobs", "a job")
 	})
