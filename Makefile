@@ -74,7 +74,7 @@ oracle:
 # operators; and a backup of 2 GB to object storage. CI runs a short form.
 .PHONY: kubernetes
 kubernetes: build
-	deploy/kubernetes/check.sh bin $(or $(FROM),b0f52380)
+	deploy/kubernetes/check.sh bin $(or $(FROM),3d93eed2)
 
 # Applications during routine operations, on brokerd and on RabbitMQ; see docs/staging.md.
 .PHONY: staging

@@ -27,12 +27,14 @@ const (
 	Release05 Release = 17
 	Release06 Release = 18
 	Release07 Release = 19
+	Release08 Release = 20
 
 	NewestRelease Release = CommandVersion
 )
 
 var releaseNames = map[Release]string{
 	Release03: "0.3.0", Release04: "0.4.0", Release05: "0.5.0", Release06: "0.6.0", Release07: "0.7.0",
+	Release08: "0.8.0",
 }
 
 // String returns a name such as "0.4.0".

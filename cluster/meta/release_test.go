@@ -55,7 +55,7 @@ func TestSnapshotKeepsAnOlderBehaviour(t *testing.T) {
 
 func TestBehaviourNeedsOnlyItsOwnRelease(t *testing.T) {
 	t.Parallel()
-	for r, want := range map[Release]uint32{Release03: 17, Release04: 17, Release05: 17, Release06: 18, Release07: 19} {
+	for r, want := range map[Release]uint32{Release03: 17, Release04: 17, Release05: 17, Release06: 18, Release07: 19, Release08: 20} {
 		for _, c := range []Command{SetBehaviour{Release: r}, WhilePaired{Command: SetBehaviour{Release: r}}} {
 			if got := versionOf(c); got != want {
 				t.Errorf("%+v has version %d, want %d", c, got, want)

@@ -17,7 +17,7 @@ import (
 // version of the commands that produced them. A member that meets a greater version than its own
 // stops applying; so that this does not happen to a running one, the leader refuses a command that
 // a registered node could not apply.
-const CommandVersion = 19
+const CommandVersion = 20
 
 // Feature is something that older nodes must not meet. Its value is the version that introduced it.
 type Feature = uint32
@@ -93,6 +93,9 @@ const (
 	FeaturePacking       Feature = 19 // a member that catches up is not sent a shared body for each queue
 	FeatureHeirs         Feature = 19 // RemoveNode.Heir
 	FeatureLateRescues   Feature = 19 // a copy waits after a promotion that it has missed, and a detached one can be rescued
+	FeatureTransactions  Feature = 20 // stored; Transaction
+	FeatureManaged       Feature = 20 // stored; objects name the owner whose files manage them
+	FeatureAltering      Feature = 20 // stored; queues and exchanges change their arguments in place
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given

@@ -3,4 +3,4 @@ package release
 
 // Version is the release that this source is, or with the suffix -dev the release that it leads to.
 // deploy/package/release.sh reads this line. A test compares it with the changelog and the chart.
-const Version = "0.7.0-dev"
+const Version = "0.8.0-dev"

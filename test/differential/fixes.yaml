@@ -10,6 +10,8 @@
 # The lines about commands.txt begin with upgraded, new or ahead. A change that waits for upgrade finish
 # must match only new.
 
+- name: 3d93eed2
+
 - name: b0f52380
   rows:
     - subject: Offered commands end in `--cluster-id`

@@ -24,7 +24,7 @@ import (
 )
 
 // releases are the commits whose data, backups and running clusters this code must take over.
-const releases = "0789a171,6875411e,1c9494aa,362dbb5c,1581d0b4,b0f52380"
+const releases = "0789a171,6875411e,1c9494aa,362dbb5c,1581d0b4,b0f52380,3d93eed2"
 
 // release is the programs of an older commit.
 type release struct {
