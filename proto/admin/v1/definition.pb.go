@@ -82,6 +82,61 @@ func (DefinitionAction) EnumDescriptor() ([]byte, []int) {
 	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{0}
 }
 
+// DefinitionFile is one of the files that together make one change.
+type DefinitionFile struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name, for errors. The ending .yaml or .yml means YAML, and .json JSON. Otherwise the content decides.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Its content.
+	Content       []byte `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DefinitionFile) Reset() {
+	*x = DefinitionFile{}
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DefinitionFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DefinitionFile) ProtoMessage() {}
+
+func (x *DefinitionFile) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DefinitionFile.ProtoReflect.Descriptor instead.
+func (*DefinitionFile) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *DefinitionFile) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DefinitionFile) GetContent() []byte {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
 // DefinitionStep is a difference between the cluster and a file.
 type DefinitionStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -101,7 +156,7 @@ type DefinitionStep struct {
 
 func (x *DefinitionStep) Reset() {
 	*x = DefinitionStep{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[0]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -113,7 +168,7 @@ func (x *DefinitionStep) String() string {
 func (*DefinitionStep) ProtoMessage() {}
 
 func (x *DefinitionStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[0]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -126,7 +181,7 @@ func (x *DefinitionStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefinitionStep.ProtoReflect.Descriptor instead.
 func (*DefinitionStep) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{0}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *DefinitionStep) GetAction() DefinitionAction {
@@ -184,14 +239,19 @@ type DefinitionPlan struct {
 	// What was left out because it is wrong, and why.
 	Skipped []string `protobuf:"bytes,8,rep,name=skipped,proto3" json:"skipped,omitempty"`
 	// What the steps do to existing queues and exchanges. Older releases do not set it.
-	Effects       *Effects `protobuf:"bytes,9,opt,name=effects,proto3" json:"effects,omitempty"`
+	Effects *Effects `protobuf:"bytes,9,opt,name=effects,proto3" json:"effects,omitempty"`
+	// Identifies the steps and the present state of their objects; see ApplyDefinitionsRequest.
+	Fingerprint string `protobuf:"bytes,10,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// Why the steps take effect one after the other. It is empty if they are one change, and from a
+	// node before 0.8.0, which gives no fingerprint.
+	Stepwise      string `protobuf:"bytes,11,opt,name=stepwise,proto3" json:"stepwise,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DefinitionPlan) Reset() {
 	*x = DefinitionPlan{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -203,7 +263,7 @@ func (x *DefinitionPlan) String() string {
 func (*DefinitionPlan) ProtoMessage() {}
 
 func (x *DefinitionPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -216,7 +276,7 @@ func (x *DefinitionPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefinitionPlan.ProtoReflect.Descriptor instead.
 func (*DefinitionPlan) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{1}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DefinitionPlan) GetSteps() []*DefinitionStep {
@@ -282,6 +342,20 @@ func (x *DefinitionPlan) GetEffects() *Effects {
 	return nil
 }
 
+func (x *DefinitionPlan) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+func (x *DefinitionPlan) GetStepwise() string {
+	if x != nil {
+		return x.Stepwise
+	}
+	return ""
+}
+
 // ExportDefinitionsRequest says what to export.
 type ExportDefinitionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -297,7 +371,7 @@ type ExportDefinitionsRequest struct {
 
 func (x *ExportDefinitionsRequest) Reset() {
 	*x = ExportDefinitionsRequest{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -309,7 +383,7 @@ func (x *ExportDefinitionsRequest) String() string {
 func (*ExportDefinitionsRequest) ProtoMessage() {}
 
 func (x *ExportDefinitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -322,7 +396,7 @@ func (x *ExportDefinitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportDefinitionsRequest.ProtoReflect.Descriptor instead.
 func (*ExportDefinitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ExportDefinitionsRequest) GetVhost() string {
@@ -361,7 +435,7 @@ type ExportDefinitionsResponse struct {
 
 func (x *ExportDefinitionsResponse) Reset() {
 	*x = ExportDefinitionsResponse{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -373,7 +447,7 @@ func (x *ExportDefinitionsResponse) String() string {
 func (*ExportDefinitionsResponse) ProtoMessage() {}
 
 func (x *ExportDefinitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -386,7 +460,7 @@ func (x *ExportDefinitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportDefinitionsResponse.ProtoReflect.Descriptor instead.
 func (*ExportDefinitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ExportDefinitionsResponse) GetDefinitions() []byte {
@@ -427,13 +501,15 @@ type ImportDefinitionsRequest struct {
 	// Store shovels and upstreams disabled and unchecked. The default is true if file is
 	// "definitions.json", because that is how brokerctl 0.2.0 restores a backup.
 	HoldBackLinks *bool `protobuf:"varint,6,opt,name=hold_back_links,json=holdBackLinks,proto3,oneof" json:"hold_back_links,omitempty"`
+	// Several files, instead of definitions and file.
+	Files         []*DefinitionFile `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportDefinitionsRequest) Reset() {
 	*x = ImportDefinitionsRequest{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -445,7 +521,7 @@ func (x *ImportDefinitionsRequest) String() string {
 func (*ImportDefinitionsRequest) ProtoMessage() {}
 
 func (x *ImportDefinitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -458,7 +534,7 @@ func (x *ImportDefinitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDefinitionsRequest.ProtoReflect.Descriptor instead.
 func (*ImportDefinitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ImportDefinitionsRequest) GetDefinitions() []byte {
@@ -503,6 +579,13 @@ func (x *ImportDefinitionsRequest) GetHoldBackLinks() bool {
 	return false
 }
 
+func (x *ImportDefinitionsRequest) GetFiles() []*DefinitionFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
 // ImportDefinitionsResponse says what was done.
 type ImportDefinitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -514,7 +597,7 @@ type ImportDefinitionsResponse struct {
 
 func (x *ImportDefinitionsResponse) Reset() {
 	*x = ImportDefinitionsResponse{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +609,7 @@ func (x *ImportDefinitionsResponse) String() string {
 func (*ImportDefinitionsResponse) ProtoMessage() {}
 
 func (x *ImportDefinitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +622,7 @@ func (x *ImportDefinitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDefinitionsResponse.ProtoReflect.Descriptor instead.
 func (*ImportDefinitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ImportDefinitionsResponse) GetPlan() *DefinitionPlan {
@@ -559,14 +642,20 @@ type DiffDefinitionsRequest struct {
 	// Whether what is not in the file should go.
 	Prune bool `protobuf:"varint,3,opt,name=prune,proto3" json:"prune,omitempty"`
 	// Virtual host into which the definitions of a single one go; empty for a file of a whole cluster.
-	Vhost         string `protobuf:"bytes,4,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	Vhost string `protobuf:"bytes,4,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Several files, instead of definitions and file.
+	Files []*DefinitionFile `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
+	// As in ApplyDefinitionsRequest.
+	Owner string `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`
+	// As in ApplyDefinitionsRequest.
+	Alter         bool `protobuf:"varint,7,opt,name=alter,proto3" json:"alter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DiffDefinitionsRequest) Reset() {
 	*x = DiffDefinitionsRequest{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +667,7 @@ func (x *DiffDefinitionsRequest) String() string {
 func (*DiffDefinitionsRequest) ProtoMessage() {}
 
 func (x *DiffDefinitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +680,7 @@ func (x *DiffDefinitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffDefinitionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffDefinitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DiffDefinitionsRequest) GetDefinitions() []byte {
@@ -622,6 +711,27 @@ func (x *DiffDefinitionsRequest) GetVhost() string {
 	return ""
 }
 
+func (x *DiffDefinitionsRequest) GetFiles() []*DefinitionFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *DiffDefinitionsRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *DiffDefinitionsRequest) GetAlter() bool {
+	if x != nil {
+		return x.Alter
+	}
+	return false
+}
+
 // DiffDefinitionsResponse is the differences.
 type DiffDefinitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -633,7 +743,7 @@ type DiffDefinitionsResponse struct {
 
 func (x *DiffDefinitionsResponse) Reset() {
 	*x = DiffDefinitionsResponse{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +755,7 @@ func (x *DiffDefinitionsResponse) String() string {
 func (*DiffDefinitionsResponse) ProtoMessage() {}
 
 func (x *DiffDefinitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +768,7 @@ func (x *DiffDefinitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffDefinitionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffDefinitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DiffDefinitionsResponse) GetPlan() *DefinitionPlan {
@@ -680,14 +790,25 @@ type ApplyDefinitionsRequest struct {
 	// Only tell what would be done.
 	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Virtual host into which the definitions of a single one go; empty for a file of a whole cluster.
-	Vhost         string `protobuf:"bytes,5,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	Vhost string `protobuf:"bytes,5,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Several files, instead of definitions and file.
+	Files []*DefinitionFile `protobuf:"bytes,6,rep,name=files,proto3" json:"files,omitempty"`
+	// Who manages the objects of the files. A prune then deletes only what this owner has applied before.
+	Owner string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Change the arguments of queues and exchanges in place, where that is possible.
+	Alter bool `protobuf:"varint,8,opt,name=alter,proto3" json:"alter,omitempty"`
+	// Let an owner's prune delete queues that have messages or consumers.
+	Force bool `protobuf:"varint,9,opt,name=force,proto3" json:"force,omitempty"`
+	// The fingerprint of the plan that was confirmed. If the plan is another one now, the call fails
+	// with ABORTED and changes nothing.
+	Fingerprint   string `protobuf:"bytes,10,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplyDefinitionsRequest) Reset() {
 	*x = ApplyDefinitionsRequest{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -699,7 +820,7 @@ func (x *ApplyDefinitionsRequest) String() string {
 func (*ApplyDefinitionsRequest) ProtoMessage() {}
 
 func (x *ApplyDefinitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -712,7 +833,7 @@ func (x *ApplyDefinitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyDefinitionsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyDefinitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ApplyDefinitionsRequest) GetDefinitions() []byte {
@@ -750,6 +871,41 @@ func (x *ApplyDefinitionsRequest) GetVhost() string {
 	return ""
 }
 
+func (x *ApplyDefinitionsRequest) GetFiles() []*DefinitionFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *ApplyDefinitionsRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *ApplyDefinitionsRequest) GetAlter() bool {
+	if x != nil {
+		return x.Alter
+	}
+	return false
+}
+
+func (x *ApplyDefinitionsRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *ApplyDefinitionsRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
 // ApplyDefinitionsResponse says what was, or would be, done.
 type ApplyDefinitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -761,7 +917,7 @@ type ApplyDefinitionsResponse struct {
 
 func (x *ApplyDefinitionsResponse) Reset() {
 	*x = ApplyDefinitionsResponse{}
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +929,7 @@ func (x *ApplyDefinitionsResponse) String() string {
 func (*ApplyDefinitionsResponse) ProtoMessage() {}
 
 func (x *ApplyDefinitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_definition_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_definition_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +942,7 @@ func (x *ApplyDefinitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyDefinitionsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyDefinitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_definition_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ApplyDefinitionsResponse) GetPlan() *DefinitionPlan {
@@ -800,13 +956,16 @@ var File_proto_admin_v1_definition_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/definition.proto\x12\x10brokerd.admin.v1\x1a\x1cproto/admin/v1/preview.proto\"\x9e\x01\n" +
+	"\x1fproto/admin/v1/definition.proto\x12\x10brokerd.admin.v1\x1a\x1cproto/admin/v1/preview.proto\">\n" +
+	"\x0eDefinitionFile\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\acontent\x18\x02 \x01(\fR\acontent\"\x9e\x01\n" +
 	"\x0eDefinitionStep\x12:\n" +
 	"\x06action\x18\x01 \x01(\x0e2\".brokerd.admin.v1.DefinitionActionR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05vhost\x18\x03 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
-	"\x04text\x18\x05 \x01(\tR\x04text\"\xbd\x02\n" +
+	"\x04text\x18\x05 \x01(\tR\x04text\"\xfb\x02\n" +
 	"\x0eDefinitionPlan\x126\n" +
 	"\x05steps\x18\x01 \x03(\v2 .brokerd.admin.v1.DefinitionStepR\x05steps\x12\x18\n" +
 	"\acreates\x18\x02 \x01(\x04R\acreates\x12\x18\n" +
@@ -816,7 +975,10 @@ const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\tconflicts\x18\x06 \x01(\x04R\tconflicts\x12\x1a\n" +
 	"\bwarnings\x18\a \x03(\tR\bwarnings\x12\x18\n" +
 	"\askipped\x18\b \x03(\tR\askipped\x123\n" +
-	"\aeffects\x18\t \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"r\n" +
+	"\aeffects\x18\t \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\x12 \n" +
+	"\vfingerprint\x18\n" +
+	" \x01(\tR\vfingerprint\x12\x1a\n" +
+	"\bstepwise\x18\v \x01(\tR\bstepwise\"r\n" +
 	"\x18ExportDefinitionsRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1d\n" +
 	"\n" +
@@ -826,30 +988,40 @@ const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\x19ExportDefinitionsResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12!\n" +
-	"\ffor_rabbitmq\x18\x03 \x01(\bR\vforRabbitmq\"\xf1\x01\n" +
+	"\ffor_rabbitmq\x18\x03 \x01(\bR\vforRabbitmq\"\xa9\x02\n" +
 	"\x18ImportDefinitionsRequest\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
 	"\x05vhost\x18\x03 \x01(\tR\x05vhost\x12!\n" +
 	"\fskip_invalid\x18\x04 \x01(\bR\vskipInvalid\x12%\n" +
 	"\x0espread_leaders\x18\x05 \x01(\bR\rspreadLeaders\x12+\n" +
-	"\x0fhold_back_links\x18\x06 \x01(\bH\x00R\rholdBackLinks\x88\x01\x01B\x12\n" +
+	"\x0fhold_back_links\x18\x06 \x01(\bH\x00R\rholdBackLinks\x88\x01\x01\x126\n" +
+	"\x05files\x18\a \x03(\v2 .brokerd.admin.v1.DefinitionFileR\x05filesB\x12\n" +
 	"\x10_hold_back_links\"Q\n" +
 	"\x19ImportDefinitionsResponse\x124\n" +
-	"\x04plan\x18\x01 \x01(\v2 .brokerd.admin.v1.DefinitionPlanR\x04plan\"z\n" +
+	"\x04plan\x18\x01 \x01(\v2 .brokerd.admin.v1.DefinitionPlanR\x04plan\"\xde\x01\n" +
 	"\x16DiffDefinitionsRequest\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
 	"\x05prune\x18\x03 \x01(\bR\x05prune\x12\x14\n" +
-	"\x05vhost\x18\x04 \x01(\tR\x05vhost\"O\n" +
+	"\x05vhost\x18\x04 \x01(\tR\x05vhost\x126\n" +
+	"\x05files\x18\x05 \x03(\v2 .brokerd.admin.v1.DefinitionFileR\x05files\x12\x14\n" +
+	"\x05owner\x18\x06 \x01(\tR\x05owner\x12\x14\n" +
+	"\x05alter\x18\a \x01(\bR\x05alter\"O\n" +
 	"\x17DiffDefinitionsResponse\x124\n" +
-	"\x04plan\x18\x01 \x01(\v2 .brokerd.admin.v1.DefinitionPlanR\x04plan\"\x94\x01\n" +
+	"\x04plan\x18\x01 \x01(\v2 .brokerd.admin.v1.DefinitionPlanR\x04plan\"\xb0\x02\n" +
 	"\x17ApplyDefinitionsRequest\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
 	"\x05prune\x18\x03 \x01(\bR\x05prune\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x14\n" +
-	"\x05vhost\x18\x05 \x01(\tR\x05vhost\"P\n" +
+	"\x05vhost\x18\x05 \x01(\tR\x05vhost\x126\n" +
+	"\x05files\x18\x06 \x03(\v2 .brokerd.admin.v1.DefinitionFileR\x05files\x12\x14\n" +
+	"\x05owner\x18\a \x01(\tR\x05owner\x12\x14\n" +
+	"\x05alter\x18\b \x01(\bR\x05alter\x12\x14\n" +
+	"\x05force\x18\t \x01(\bR\x05force\x12 \n" +
+	"\vfingerprint\x18\n" +
+	" \x01(\tR\vfingerprint\"P\n" +
 	"\x18ApplyDefinitionsResponse\x124\n" +
 	"\x04plan\x18\x01 \x01(\v2 .brokerd.admin.v1.DefinitionPlanR\x04plan*\xaf\x01\n" +
 	"\x10DefinitionAction\x12!\n" +
@@ -877,41 +1049,45 @@ func file_proto_admin_v1_definition_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_definition_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_definition_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_proto_admin_v1_definition_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_proto_admin_v1_definition_proto_goTypes = []any{
 	(DefinitionAction)(0),             // 0: brokerd.admin.v1.DefinitionAction
-	(*DefinitionStep)(nil),            // 1: brokerd.admin.v1.DefinitionStep
-	(*DefinitionPlan)(nil),            // 2: brokerd.admin.v1.DefinitionPlan
-	(*ExportDefinitionsRequest)(nil),  // 3: brokerd.admin.v1.ExportDefinitionsRequest
-	(*ExportDefinitionsResponse)(nil), // 4: brokerd.admin.v1.ExportDefinitionsResponse
-	(*ImportDefinitionsRequest)(nil),  // 5: brokerd.admin.v1.ImportDefinitionsRequest
-	(*ImportDefinitionsResponse)(nil), // 6: brokerd.admin.v1.ImportDefinitionsResponse
-	(*DiffDefinitionsRequest)(nil),    // 7: brokerd.admin.v1.DiffDefinitionsRequest
-	(*DiffDefinitionsResponse)(nil),   // 8: brokerd.admin.v1.DiffDefinitionsResponse
-	(*ApplyDefinitionsRequest)(nil),   // 9: brokerd.admin.v1.ApplyDefinitionsRequest
-	(*ApplyDefinitionsResponse)(nil),  // 10: brokerd.admin.v1.ApplyDefinitionsResponse
-	(*Effects)(nil),                   // 11: brokerd.admin.v1.Effects
+	(*DefinitionFile)(nil),            // 1: brokerd.admin.v1.DefinitionFile
+	(*DefinitionStep)(nil),            // 2: brokerd.admin.v1.DefinitionStep
+	(*DefinitionPlan)(nil),            // 3: brokerd.admin.v1.DefinitionPlan
+	(*ExportDefinitionsRequest)(nil),  // 4: brokerd.admin.v1.ExportDefinitionsRequest
+	(*ExportDefinitionsResponse)(nil), // 5: brokerd.admin.v1.ExportDefinitionsResponse
+	(*ImportDefinitionsRequest)(nil),  // 6: brokerd.admin.v1.ImportDefinitionsRequest
+	(*ImportDefinitionsResponse)(nil), // 7: brokerd.admin.v1.ImportDefinitionsResponse
+	(*DiffDefinitionsRequest)(nil),    // 8: brokerd.admin.v1.DiffDefinitionsRequest
+	(*DiffDefinitionsResponse)(nil),   // 9: brokerd.admin.v1.DiffDefinitionsResponse
+	(*ApplyDefinitionsRequest)(nil),   // 10: brokerd.admin.v1.ApplyDefinitionsRequest
+	(*ApplyDefinitionsResponse)(nil),  // 11: brokerd.admin.v1.ApplyDefinitionsResponse
+	(*Effects)(nil),                   // 12: brokerd.admin.v1.Effects
 }
 var file_proto_admin_v1_definition_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.DefinitionStep.action:type_name -> brokerd.admin.v1.DefinitionAction
-	1,  // 1: brokerd.admin.v1.DefinitionPlan.steps:type_name -> brokerd.admin.v1.DefinitionStep
-	11, // 2: brokerd.admin.v1.DefinitionPlan.effects:type_name -> brokerd.admin.v1.Effects
-	2,  // 3: brokerd.admin.v1.ImportDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
-	2,  // 4: brokerd.admin.v1.DiffDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
-	2,  // 5: brokerd.admin.v1.ApplyDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
-	3,  // 6: brokerd.admin.v1.DefinitionService.ExportDefinitions:input_type -> brokerd.admin.v1.ExportDefinitionsRequest
-	5,  // 7: brokerd.admin.v1.DefinitionService.ImportDefinitions:input_type -> brokerd.admin.v1.ImportDefinitionsRequest
-	7,  // 8: brokerd.admin.v1.DefinitionService.DiffDefinitions:input_type -> brokerd.admin.v1.DiffDefinitionsRequest
-	9,  // 9: brokerd.admin.v1.DefinitionService.ApplyDefinitions:input_type -> brokerd.admin.v1.ApplyDefinitionsRequest
-	4,  // 10: brokerd.admin.v1.DefinitionService.ExportDefinitions:output_type -> brokerd.admin.v1.ExportDefinitionsResponse
-	6,  // 11: brokerd.admin.v1.DefinitionService.ImportDefinitions:output_type -> brokerd.admin.v1.ImportDefinitionsResponse
-	8,  // 12: brokerd.admin.v1.DefinitionService.DiffDefinitions:output_type -> brokerd.admin.v1.DiffDefinitionsResponse
-	10, // 13: brokerd.admin.v1.DefinitionService.ApplyDefinitions:output_type -> brokerd.admin.v1.ApplyDefinitionsResponse
-	10, // [10:14] is the sub-list for method output_type
-	6,  // [6:10] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	2,  // 1: brokerd.admin.v1.DefinitionPlan.steps:type_name -> brokerd.admin.v1.DefinitionStep
+	12, // 2: brokerd.admin.v1.DefinitionPlan.effects:type_name -> brokerd.admin.v1.Effects
+	1,  // 3: brokerd.admin.v1.ImportDefinitionsRequest.files:type_name -> brokerd.admin.v1.DefinitionFile
+	3,  // 4: brokerd.admin.v1.ImportDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
+	1,  // 5: brokerd.admin.v1.DiffDefinitionsRequest.files:type_name -> brokerd.admin.v1.DefinitionFile
+	3,  // 6: brokerd.admin.v1.DiffDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
+	1,  // 7: brokerd.admin.v1.ApplyDefinitionsRequest.files:type_name -> brokerd.admin.v1.DefinitionFile
+	3,  // 8: brokerd.admin.v1.ApplyDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
+	4,  // 9: brokerd.admin.v1.DefinitionService.ExportDefinitions:input_type -> brokerd.admin.v1.ExportDefinitionsRequest
+	6,  // 10: brokerd.admin.v1.DefinitionService.ImportDefinitions:input_type -> brokerd.admin.v1.ImportDefinitionsRequest
+	8,  // 11: brokerd.admin.v1.DefinitionService.DiffDefinitions:input_type -> brokerd.admin.v1.DiffDefinitionsRequest
+	10, // 12: brokerd.admin.v1.DefinitionService.ApplyDefinitions:input_type -> brokerd.admin.v1.ApplyDefinitionsRequest
+	5,  // 13: brokerd.admin.v1.DefinitionService.ExportDefinitions:output_type -> brokerd.admin.v1.ExportDefinitionsResponse
+	7,  // 14: brokerd.admin.v1.DefinitionService.ImportDefinitions:output_type -> brokerd.admin.v1.ImportDefinitionsResponse
+	9,  // 15: brokerd.admin.v1.DefinitionService.DiffDefinitions:output_type -> brokerd.admin.v1.DiffDefinitionsResponse
+	11, // 16: brokerd.admin.v1.DefinitionService.ApplyDefinitions:output_type -> brokerd.admin.v1.ApplyDefinitionsResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_definition_proto_init() }
@@ -920,14 +1096,14 @@ func file_proto_admin_v1_definition_proto_init() {
 		return
 	}
 	file_proto_admin_v1_preview_proto_init()
-	file_proto_admin_v1_definition_proto_msgTypes[4].OneofWrappers = []any{}
+	file_proto_admin_v1_definition_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_definition_proto_rawDesc), len(file_proto_admin_v1_definition_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,7 +29,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// DefinitionService exports and imports definitions in RabbitMQ's JSON. It needs the tag administrator.
+// DefinitionService exports and imports definitions: RabbitMQ's JSON, or the same structure in YAML.
+// It needs the tag administrator, except to diff or apply within one virtual host. That needs the
+// rights for each single step.
+//
+// A request that sets owner, alter, force or fingerprint must carry its content in files. A node before
+// 0.8.0 ignores all these fields, so it finds no definitions and refuses the request.
 type DefinitionServiceClient interface {
 	// ExportDefinitions returns what is defined.
 	ExportDefinitions(ctx context.Context, in *ExportDefinitionsRequest, opts ...grpc.CallOption) (*ExportDefinitionsResponse, error)
@@ -93,7 +98,12 @@ func (c *definitionServiceClient) ApplyDefinitions(ctx context.Context, in *Appl
 // All implementations must embed UnimplementedDefinitionServiceServer
 // for forward compatibility.
 //
-// DefinitionService exports and imports definitions in RabbitMQ's JSON. It needs the tag administrator.
+// DefinitionService exports and imports definitions: RabbitMQ's JSON, or the same structure in YAML.
+// It needs the tag administrator, except to diff or apply within one virtual host. That needs the
+// rights for each single step.
+//
+// A request that sets owner, alter, force or fingerprint must carry its content in files. A node before
+// 0.8.0 ignores all these fields, so it finds no definitions and refuses the request.
 type DefinitionServiceServer interface {
 	// ExportDefinitions returns what is defined.
 	ExportDefinitions(context.Context, *ExportDefinitionsRequest) (*ExportDefinitionsResponse, error)
