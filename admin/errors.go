@@ -112,6 +112,7 @@ var statusCodes = []struct {
 	{meta.ErrNoExchange, codes.NotFound},
 	{meta.ErrNoQueue, codes.NotFound},
 	{meta.ErrNoPolicy, codes.NotFound},
+	{meta.ErrNoObject, codes.NotFound},
 	{meta.ErrNoParameter, codes.NotFound},
 	{meta.ErrNoNode, codes.NotFound},
 	{meta.ErrExchangeInUse, codes.FailedPrecondition},

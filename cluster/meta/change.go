@@ -12,6 +12,8 @@ type Change struct {
 	Before Entity // nil: created
 	After  Entity // nil: deleted
 	Actor  string // the user who caused the change; see Group.ProposeAs
+
+	onlyManagedBy bool // nothing else differs; see withEffect
 }
 
 // Entity returns the new value, or the last one if it was deleted.

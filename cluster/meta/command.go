@@ -165,7 +165,7 @@ func (c PutUser) apply(t *txn) (Result, error) {
 	if err := needName("user", c.User.Name); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.users, &c.User)}, nil
+	return Result{Created: putManaged(t, t.users, &c.User)}, nil
 }
 
 func (c DeleteUser) apply(t *txn) (Result, error) {
@@ -181,7 +181,7 @@ func (c SetPermission) apply(t *txn) (Result, error) {
 	if err := cmp.Or(needUser(t, p.User), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.permissions, p)}, nil
+	return Result{Created: putManaged(t, t.permissions, p)}, nil
 }
 
 func (c ClearPermission) apply(t *txn) (Result, error) {
@@ -194,7 +194,7 @@ func (c SetTopicPermission) apply(t *txn) (Result, error) {
 	if err := cmp.Or(needUser(t, p.User), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.topicPermissions, p)}, nil
+	return Result{Created: putManaged(t, t.topicPermissions, p)}, nil
 }
 
 func (c ClearTopicPermission) apply(t *txn) (Result, error) {
@@ -211,7 +211,7 @@ func (c PutPolicy) apply(t *txn) (Result, error) {
 	if err := cmp.Or(needName("policy", p.Name), needVHost(t, p.VHost)); err != nil {
 		return Result{}, err
 	}
-	return Result{Created: put(t, t.policies, p)}, nil
+	return Result{Created: putManaged(t, t.policies, p)}, nil
 }
 
 func (c DeletePolicy) apply(t *txn) (Result, error) {
@@ -231,7 +231,7 @@ func (c PutParameter) apply(t *txn) (Result, error) {
 			return Result{}, err
 		}
 	}
-	return Result{Created: put(t, t.parameters, p)}, nil
+	return Result{Created: putManaged(t, t.parameters, p)}, nil
 }
 
 func (c DeleteParameter) apply(t *txn) (Result, error) {

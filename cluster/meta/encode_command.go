@@ -216,6 +216,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 	case *metav1.Command_DeleteQueue:
 		c := k.DeleteQueue
 		return DeleteQueue{VHost: string(c.GetVhost()), Name: string(c.GetName()), ID: c.GetId(), Shelve: c.GetShelve()}, nil
+	case *metav1.Command_SetManagedBy:
+		return decodeSetManagedBy(k.SetManagedBy), nil
 	case *metav1.Command_Bind:
 		return Bind{*decodeBinding(k.Bind)}, nil
 	case *metav1.Command_Unbind:

@@ -23,6 +23,7 @@ var wireErrors = map[metav1.ForwardError_Code]error{
 	metav1.ForwardError_CODE_NO_QUEUE:         ErrNoQueue,
 	metav1.ForwardError_CODE_NO_POLICY:        ErrNoPolicy,
 	metav1.ForwardError_CODE_NO_PARAMETER:     ErrNoParameter,
+	metav1.ForwardError_CODE_NO_OBJECT:        ErrNoObject,
 	metav1.ForwardError_CODE_EXCHANGE_IN_USE:  ErrExchangeInUse,
 	metav1.ForwardError_CODE_VHOST_PROTECTED:  ErrVHostProtected,
 	metav1.ForwardError_CODE_OWNER_ENDED:      ErrOwnerEnded,

@@ -21,7 +21,8 @@ type VHost struct {
 	Policies         PolicyChoice
 	// ID is from the sequence of queue ids: above those of all earlier vhosts and queues, and below
 	// those of its own queues. It is 0 if the vhost predates FeatureVHostIDs. Proposers cannot set it.
-	ID uint64
+	ID        uint64
+	ManagedBy string // see [ManagedBy]
 }
 
 // PolicyChoice says which of the policies that match a queue or an exchange apply to it.
@@ -46,18 +47,21 @@ type User struct {
 	PasswordHash  []byte
 	HashAlgorithm string // HashArgon2id, HashSHA256, HashSHA512, HashMD5
 	Tags          []string
+	ManagedBy     string // see [ManagedBy]
 }
 
 // Permission holds the three regular expressions of a user in a vhost.
 type Permission struct {
 	User, VHost            string
 	Configure, Write, Read string
+	ManagedBy              string // see [ManagedBy]
 }
 
 // TopicPermission restricts the routing keys of a topic exchange.
 type TopicPermission struct {
 	User, VHost, Exchange string
 	Write, Read           string
+	ManagedBy             string // see [ManagedBy]
 }
 
 // Exchange is a declared exchange. The default exchange is not stored.
@@ -78,7 +82,8 @@ type Exchange struct {
 	// "" for an exchange without one.
 	Sequencer string
 	// Creator is the user who declared it, if that is known. It is only shown.
-	Creator string
+	Creator   string
+	ManagedBy string // see [ManagedBy]
 }
 
 // Types of queues.
@@ -149,7 +154,8 @@ type Queue struct {
 	// Connection identifies the owning connection of an exclusive queue within Owner, 0 for none.
 	Connection uint64
 	// Shelved is nil unless this is the shelf of a deleted queue.
-	Shelved *Shelved
+	Shelved   *Shelved
+	ManagedBy string // see [ManagedBy]
 }
 
 // returnShift is the bit of Queue.Attempt at which the count of completed returns starts.
@@ -239,14 +245,15 @@ const (
 	ToExchange
 )
 
-// Binding routes from a source exchange to a queue or exchange. All fields together identify it;
-// the order of the keys in Arguments does not matter.
+// Binding routes from a source exchange to a queue or exchange. All fields but ManagedBy identify
+// it; the order of the keys in Arguments does not matter.
 type Binding struct {
 	VHost, Source   string
 	Destination     string
 	DestinationKind DestinationKind
 	RoutingKey      string
 	Arguments       []byte
+	ManagedBy       string // see [ManagedBy]
 }
 
 // Policy is a policy or an operator policy. Package cluster/policy interprets it.
@@ -257,6 +264,7 @@ type Policy struct {
 	ApplyTo     string
 	Priority    int32
 	Definition  []byte // JSON object
+	ManagedBy   string // see [ManagedBy]
 }
 
 // Parameter is a runtime parameter; VHost is empty for global ones.
@@ -266,6 +274,7 @@ type Parameter struct {
 	Author                 Author // zero unless it is an enabled shovel or upstream
 	Revision               uint64 // differs each time that an enabled parameter is set
 	Moved                  int64  // see CountMoved
+	ManagedBy              string // see [ManagedBy]
 }
 
 // Hash algorithms of User.HashAlgorithm, by the names that RabbitMQ definitions use where it has

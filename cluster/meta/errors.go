@@ -13,6 +13,7 @@ var (
 	ErrNoQueue         = errors.New("no such queue")
 	ErrNoPolicy        = errors.New("no such policy")
 	ErrNoParameter     = errors.New("no such parameter")
+	ErrNoObject        = errors.New("no such object")           // SetManagedBy
 	ErrExchangeInUse   = errors.New("exchange in use")          // DeleteExchange with IfUnused
 	ErrVHostProtected  = errors.New("vhost is protected")       // DeleteVHost
 	ErrOwnerEnded      = errors.New("owner is no longer there") // the run is not the current one

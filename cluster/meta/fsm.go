@@ -167,7 +167,7 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 		f.checkInvariants(old, new)
 	}
 	if f.onApply != nil && (len(changes) > 0 || old == nil || new.Upgraded(old)) {
-		f.onApply(old, new, changes)
+		f.onApply(old, new, withEffect(changes))
 	}
 	f.state.Store(new)
 	f.ledger.noteApplied(f.entries, raftfork.Position{Index: new.index, Term: new.term})

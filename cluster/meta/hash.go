@@ -73,6 +73,9 @@ func entityHash(entity Entity) uint64 {
 	default:
 		return 0
 	}
+	if name := ManagedBy(entity); name != "" { // releases without owners compute the same for the rest
+		h = h.text("managed by", name)
+	}
 	return xxhash.Sum64(h)
 }
 

@@ -60,10 +60,10 @@ type Options struct {
 
 	// OnApply is called for every State that differs from the one before, in order, before readers
 	// can see it and before the Propose calls that made it return. changes are in the order in
-	// which they happened; one entity may occur more than once. When a snapshot is restored old and
-	// changes are nil. The first calls come during Open, for what is in the log. It runs on the
-	// apply goroutine: it must not call methods of the Group, and while it runs nothing else is
-	// applied.
+	// which they happened; one entity may occur more than once. They omit what SetManagedBy does, so
+	// they may be empty. When a snapshot is restored old and changes are nil. The first calls come
+	// during Open, for what is in the log. It runs on the apply goroutine: it must not call methods
+	// of the Group, and while it runs nothing else is applied.
 	OnApply func(old, new *State, changes []Change)
 
 	// OnApplied is called once State reflects the entry at index, even if that entry changed

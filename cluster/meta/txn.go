@@ -370,7 +370,7 @@ func (t *txn) putVHost(v *VHost) (created bool) {
 		v.Policies = PoliciesFirst
 	}
 	v.ID = t.vhostID(v)
-	if !put(t, t.vhosts, v) {
+	if !putManaged(t, t.vhosts, v) {
 		return false
 	}
 	for _, x := range Predeclared(v.Name) {

@@ -224,6 +224,7 @@ func (x *Exchange) routesAs(kind string) bool {
 // versionOf returns the least version that can apply c.
 func versionOf(c Command) uint32 {
 	n := needs{version: 1}
+	n.when(storesManagedBy(c), FeatureManaged)
 	switch c := c.(type) {
 	case Initialize:
 		n.when(c.ClusterID != "", FeatureNodes)

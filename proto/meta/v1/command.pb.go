@@ -125,6 +125,7 @@ type Command struct {
 	//	*Command_SetBehaviour
 	//	*Command_UpdatePairing
 	//	*Command_WhilePaired
+	//	*Command_SetManagedBy
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -575,6 +576,15 @@ func (x *Command) GetWhilePaired() *WhilePaired {
 	return nil
 }
 
+func (x *Command) GetSetManagedBy() *SnapshotRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetManagedBy); ok {
+			return x.SetManagedBy
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -777,6 +787,11 @@ type Command_WhilePaired struct {
 	WhilePaired *WhilePaired `protobuf:"bytes,82,opt,name=while_paired,json=whilePaired,proto3,oneof"`
 }
 
+type Command_SetManagedBy struct {
+	// Since version 20.
+	SetManagedBy *SnapshotRecord `protobuf:"bytes,73,opt,name=set_managed_by,json=setManagedBy,proto3,oneof"` // only the identity of the entity, and its new managed_by
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -866,6 +881,8 @@ func (*Command_SetBehaviour) isCommand_Kind() {}
 func (*Command_UpdatePairing) isCommand_Kind() {}
 
 func (*Command_WhilePaired) isCommand_Kind() {}
+
+func (*Command_SetManagedBy) isCommand_Kind() {}
 
 // WhilePaired applies a command only if the pairing has this revision.
 type WhilePaired struct {
@@ -2381,10 +2398,10 @@ var File_proto_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
+	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\x1a\x1cproto/meta/v1/snapshot.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x91\x18\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xda\x18\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2442,7 +2459,8 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"pauseQueue\x12D\n" +
 	"\rset_behaviour\x18P \x01(\v2\x1d.brokerd.meta.v1.SetBehaviourH\x00R\fsetBehaviour\x12A\n" +
 	"\x0eupdate_pairing\x18Q \x01(\v2\x18.brokerd.meta.v1.PairingH\x00R\rupdatePairing\x12A\n" +
-	"\fwhile_paired\x18R \x01(\v2\x1c.brokerd.meta.v1.WhilePairedH\x00R\vwhilePaired\x12\x14\n" +
+	"\fwhile_paired\x18R \x01(\v2\x1c.brokerd.meta.v1.WhilePairedH\x00R\vwhilePaired\x12G\n" +
+	"\x0eset_managed_by\x18I \x01(\v2\x1f.brokerd.meta.v1.SnapshotRecordH\x00R\fsetManagedBy\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"]\n" +
 	"\vWhilePaired\x12\x1a\n" +
@@ -2614,8 +2632,9 @@ var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*ReplicaGroup)(nil),         // 37: brokerd.meta.v1.ReplicaGroup
 	(*Migration)(nil),            // 38: brokerd.meta.v1.Migration
 	(*Pairing)(nil),              // 39: brokerd.meta.v1.Pairing
-	(*Assignment)(nil),           // 40: brokerd.meta.v1.Assignment
-	(*Owner)(nil),                // 41: brokerd.meta.v1.Owner
+	(*SnapshotRecord)(nil),       // 40: brokerd.meta.v1.SnapshotRecord
+	(*Assignment)(nil),           // 41: brokerd.meta.v1.Assignment
+	(*Owner)(nil),                // 42: brokerd.meta.v1.Owner
 }
 var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.Batch.commands:type_name -> brokerd.meta.v1.Command
@@ -2663,17 +2682,18 @@ var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 42: brokerd.meta.v1.Command.set_behaviour:type_name -> brokerd.meta.v1.SetBehaviour
 	39, // 43: brokerd.meta.v1.Command.update_pairing:type_name -> brokerd.meta.v1.Pairing
 	2,  // 44: brokerd.meta.v1.Command.while_paired:type_name -> brokerd.meta.v1.WhilePaired
-	1,  // 45: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
-	27, // 46: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	28, // 47: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	29, // 48: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	40, // 49: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	41, // 50: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	40, // 45: brokerd.meta.v1.Command.set_managed_by:type_name -> brokerd.meta.v1.SnapshotRecord
+	1,  // 46: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
+	27, // 47: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	28, // 48: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	29, // 49: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	41, // 50: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	42, // 51: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2682,6 +2702,7 @@ func file_proto_meta_v1_command_proto_init() {
 		return
 	}
 	file_proto_meta_v1_entity_proto_init()
+	file_proto_meta_v1_snapshot_proto_init()
 	file_proto_meta_v1_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_Initialize)(nil),
 		(*Command_PutVhost)(nil),
@@ -2728,6 +2749,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_SetBehaviour)(nil),
 		(*Command_UpdatePairing)(nil),
 		(*Command_WhilePaired)(nil),
+		(*Command_SetManagedBy)(nil),
 	}
 	file_proto_meta_v1_command_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}

@@ -82,6 +82,7 @@ type VHost struct {
 	Policies uint32 `protobuf:"varint,7,opt,name=policies,proto3" json:"policies,omitempty"`
 	// Tells it from earlier virtual hosts with its name. In a command, 1 asks for one. Since version 16.
 	Id            uint64 `protobuf:"varint,8,opt,name=id,proto3" json:"id,omitempty"`
+	ManagedBy     []byte `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // the owner whose files manage it, here and in other entities. Since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,12 +173,20 @@ func (x *VHost) GetId() uint64 {
 	return 0
 }
 
+func (x *VHost) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 type User struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	PasswordHash  []byte                 `protobuf:"bytes,2,opt,name=password_hash,json=passwordHash,proto3" json:"password_hash,omitempty"`
 	HashAlgorithm string                 `protobuf:"bytes,3,opt,name=hash_algorithm,json=hashAlgorithm,proto3" json:"hash_algorithm,omitempty"`
 	Tags          []string               `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty"`
+	ManagedBy     []byte                 `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -240,6 +249,13 @@ func (x *User) GetTags() []string {
 	return nil
 }
 
+func (x *User) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 type Permission struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          []byte                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -247,6 +263,7 @@ type Permission struct {
 	Configure     []byte                 `protobuf:"bytes,3,opt,name=configure,proto3" json:"configure,omitempty"`
 	Write         []byte                 `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	Read          []byte                 `protobuf:"bytes,5,opt,name=read,proto3" json:"read,omitempty"`
+	ManagedBy     []byte                 `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -316,6 +333,13 @@ func (x *Permission) GetRead() []byte {
 	return nil
 }
 
+func (x *Permission) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 type TopicPermission struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          []byte                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -323,6 +347,7 @@ type TopicPermission struct {
 	Exchange      []byte                 `protobuf:"bytes,3,opt,name=exchange,proto3" json:"exchange,omitempty"`
 	Write         []byte                 `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	Read          []byte                 `protobuf:"bytes,5,opt,name=read,proto3" json:"read,omitempty"`
+	ManagedBy     []byte                 `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +417,13 @@ func (x *TopicPermission) GetRead() []byte {
 	return nil
 }
 
+func (x *TopicPermission) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 // Owner identifies one run of a node, from start to stop. The incarnation grows with each start.
 type Owner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -453,12 +485,13 @@ type Exchange struct {
 	Durable       bool                   `protobuf:"varint,4,opt,name=durable,proto3" json:"durable,omitempty"`
 	AutoDelete    bool                   `protobuf:"varint,5,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
 	Internal      bool                   `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
-	Arguments     []byte                 `protobuf:"bytes,7,opt,name=arguments,proto3" json:"arguments,omitempty"` // encoded AMQP field table without its length
-	Owner         *Owner                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`         // optional
-	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`       // leader of the internal queue that stores its messages, if it has one
-	Guard         string                 `protobuf:"bytes,10,opt,name=guard,proto3" json:"guard,omitempty"`        // leader of its sequencer, if it has one. Since version 3
-	Group         uint64                 `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`       // declare only: replica group of its store and sequencer. Since version 11
-	Creator       []byte                 `protobuf:"bytes,12,opt,name=creator,proto3" json:"creator,omitempty"`    // the user who declared it. Only shown, so older releases may drop it
+	Arguments     []byte                 `protobuf:"bytes,7,opt,name=arguments,proto3" json:"arguments,omitempty"`                   // encoded AMQP field table without its length
+	Owner         *Owner                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`                           // optional
+	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`                         // leader of the internal queue that stores its messages, if it has one
+	Guard         string                 `protobuf:"bytes,10,opt,name=guard,proto3" json:"guard,omitempty"`                          // leader of its sequencer, if it has one. Since version 3
+	Group         uint64                 `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`                         // declare only: replica group of its store and sequencer. Since version 11
+	Creator       []byte                 `protobuf:"bytes,12,opt,name=creator,proto3" json:"creator,omitempty"`                      // the user who declared it. Only shown, so older releases may drop it
+	ManagedBy     []byte                 `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +610,13 @@ func (x *Exchange) GetCreator() []byte {
 	return nil
 }
 
+func (x *Exchange) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 type Queue struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // 0 in a declare: assigned when it is applied
@@ -603,6 +643,7 @@ type Queue struct {
 	Creator          []byte   `protobuf:"bytes,20,opt,name=creator,proto3" json:"creator,omitempty"`                                            // the user who declared it. Only shown, so older releases may drop it
 	NamedQuorum      bool     `protobuf:"varint,31,opt,name=named_quorum,json=namedQuorum,proto3" json:"named_quorum,omitempty"`                // its declaration named that type. Only a hint, so older releases may drop it
 	Shelved          *Shelved `protobuf:"bytes,24,opt,name=shelved,proto3" json:"shelved,omitempty"`                                            // set for a shelf. Since version 17
+	ManagedBy        []byte   `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"`                       // since version 20
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -791,6 +832,13 @@ func (x *Queue) GetShelved() *Shelved {
 	return nil
 }
 
+func (x *Queue) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 // Shelved describes a deleted queue whose messages are still stored.
 type Shelved struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -968,7 +1016,8 @@ type Binding struct {
 	Destination     []byte                 `protobuf:"bytes,3,opt,name=destination,proto3" json:"destination,omitempty"`
 	DestinationKind DestinationKind        `protobuf:"varint,4,opt,name=destination_kind,json=destinationKind,proto3,enum=brokerd.meta.v1.DestinationKind" json:"destination_kind,omitempty"`
 	RoutingKey      []byte                 `protobuf:"bytes,5,opt,name=routing_key,json=routingKey,proto3" json:"routing_key,omitempty"`
-	Arguments       []byte                 `protobuf:"bytes,6,opt,name=arguments,proto3" json:"arguments,omitempty"` // encoded AMQP field table without its length
+	Arguments       []byte                 `protobuf:"bytes,6,opt,name=arguments,proto3" json:"arguments,omitempty"`                   // encoded AMQP field table without its length
+	ManagedBy       []byte                 `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1045,6 +1094,13 @@ func (x *Binding) GetArguments() []byte {
 	return nil
 }
 
+func (x *Binding) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 type Policy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vhost         []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
@@ -1053,7 +1109,8 @@ type Policy struct {
 	Pattern       []byte                 `protobuf:"bytes,4,opt,name=pattern,proto3" json:"pattern,omitempty"`
 	ApplyTo       string                 `protobuf:"bytes,5,opt,name=apply_to,json=applyTo,proto3" json:"apply_to,omitempty"`
 	Priority      int32                  `protobuf:"varint,6,opt,name=priority,proto3" json:"priority,omitempty"`
-	Definition    []byte                 `protobuf:"bytes,7,opt,name=definition,proto3" json:"definition,omitempty"` // JSON object
+	Definition    []byte                 `protobuf:"bytes,7,opt,name=definition,proto3" json:"definition,omitempty"`                 // JSON object
+	ManagedBy     []byte                 `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1137,6 +1194,13 @@ func (x *Policy) GetDefinition() []byte {
 	return nil
 }
 
+func (x *Policy) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
+}
+
 type Parameter struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Vhost     []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"` // empty: global
@@ -1146,8 +1210,9 @@ type Parameter struct {
 	// Since version 12: with whose rights a shovel or a federation link runs.
 	Author                []byte `protobuf:"bytes,5,opt,name=author,proto3" json:"author,omitempty"`
 	AuthorIsAdministrator bool   `protobuf:"varint,6,opt,name=author_is_administrator,json=authorIsAdministrator,proto3" json:"author_is_administrator,omitempty"`
-	Revision              uint64 `protobuf:"fixed64,7,opt,name=revision,proto3" json:"revision,omitempty"` // differs each time that a link is set
-	Moved                 int64  `protobuf:"varint,8,opt,name=moved,proto3" json:"moved,omitempty"`        // counts towards a shovel's src-delete-after
+	Revision              uint64 `protobuf:"fixed64,7,opt,name=revision,proto3" json:"revision,omitempty"`                   // differs each time that a link is set
+	Moved                 int64  `protobuf:"varint,8,opt,name=moved,proto3" json:"moved,omitempty"`                          // counts towards a shovel's src-delete-after
+	ManagedBy             []byte `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1236,6 +1301,13 @@ func (x *Parameter) GetMoved() int64 {
 		return x.Moved
 	}
 	return 0
+}
+
+func (x *Parameter) GetManagedBy() []byte {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return nil
 }
 
 // Assignment gives a job, such as a shovel, to one run of a node. Since version 12.
@@ -1613,7 +1685,7 @@ var File_proto_meta_v1_entity_proto protoreflect.FileDescriptor
 
 const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/meta/v1/entity.proto\x12\x0fbrokerd.meta.v1\"\xe3\x01\n" +
+	"\x1aproto/meta/v1/entity.proto\x12\x0fbrokerd.meta.v1\"\x82\x02\n" +
 	"\x05VHost\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x12\n" +
@@ -1622,28 +1694,36 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\atracing\x18\x05 \x01(\bR\atracing\x12\x1c\n" +
 	"\tprotected\x18\x06 \x01(\bR\tprotected\x12\x1a\n" +
 	"\bpolicies\x18\a \x01(\rR\bpolicies\x12\x0e\n" +
-	"\x02id\x18\b \x01(\x04R\x02id\"z\n" +
+	"\x02id\x18\b \x01(\x04R\x02id\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\x99\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12#\n" +
 	"\rpassword_hash\x18\x02 \x01(\fR\fpasswordHash\x12%\n" +
 	"\x0ehash_algorithm\x18\x03 \x01(\tR\rhashAlgorithm\x12\x12\n" +
-	"\x04tags\x18\x04 \x03(\tR\x04tags\"~\n" +
+	"\x04tags\x18\x04 \x03(\tR\x04tags\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\x9d\x01\n" +
 	"\n" +
 	"Permission\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\fR\x04user\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x1c\n" +
 	"\tconfigure\x18\x03 \x01(\fR\tconfigure\x12\x14\n" +
 	"\x05write\x18\x04 \x01(\fR\x05write\x12\x12\n" +
-	"\x04read\x18\x05 \x01(\fR\x04read\"\x81\x01\n" +
+	"\x04read\x18\x05 \x01(\fR\x04read\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\xa0\x01\n" +
 	"\x0fTopicPermission\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\fR\x04user\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x1a\n" +
 	"\bexchange\x18\x03 \x01(\fR\bexchange\x12\x14\n" +
 	"\x05write\x18\x04 \x01(\fR\x05write\x12\x12\n" +
-	"\x04read\x18\x05 \x01(\fR\x04read\"=\n" +
+	"\x04read\x18\x05 \x01(\fR\x04read\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"=\n" +
 	"\x05Owner\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xc9\x02\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xe8\x02\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x12\n" +
@@ -1658,7 +1738,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05guard\x18\n" +
 	" \x01(\tR\x05guard\x12\x14\n" +
 	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
-	"\acreator\x18\f \x01(\fR\acreator\"\xab\x05\n" +
+	"\acreator\x18\f \x01(\fR\acreator\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\xca\x05\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1687,7 +1769,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x11strict_priorities\x18\x13 \x01(\bR\x10strictPriorities\x12\x18\n" +
 	"\acreator\x18\x14 \x01(\fR\acreator\x12!\n" +
 	"\fnamed_quorum\x18\x1f \x01(\bR\vnamedQuorum\x122\n" +
-	"\ashelved\x18\x18 \x01(\v2\x18.brokerd.meta.v1.ShelvedR\ashelved\"\xca\x01\n" +
+	"\ashelved\x18\x18 \x01(\v2\x18.brokerd.meta.v1.ShelvedR\ashelved\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\xca\x01\n" +
 	"\aShelved\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x124\n" +
@@ -1701,7 +1785,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\tpreferred\x18\x03 \x01(\tR\tpreferred\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\rR\x04size\x12\x1a\n" +
 	"\bfounders\x18\x05 \x03(\tR\bfounders\x12\x18\n" +
-	"\astreams\x18\x1a \x01(\bR\astreams\"\xe5\x01\n" +
+	"\astreams\x18\x1a \x01(\bR\astreams\"\x84\x02\n" +
 	"\aBinding\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\fR\x06source\x12 \n" +
@@ -1709,7 +1793,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x10destination_kind\x18\x04 \x01(\x0e2 .brokerd.meta.v1.DestinationKindR\x0fdestinationKind\x12\x1f\n" +
 	"\vrouting_key\x18\x05 \x01(\fR\n" +
 	"routingKey\x12\x1c\n" +
-	"\targuments\x18\x06 \x01(\fR\targuments\"\xbf\x01\n" +
+	"\targuments\x18\x06 \x01(\fR\targuments\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\xde\x01\n" +
 	"\x06Policy\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
@@ -1719,7 +1805,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\bpriority\x18\x06 \x01(\x05R\bpriority\x12\x1e\n" +
 	"\n" +
 	"definition\x18\a \x01(\fR\n" +
-	"definition\"\xeb\x01\n" +
+	"definition\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\x8a\x02\n" +
 	"\tParameter\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x1c\n" +
 	"\tcomponent\x18\x02 \x01(\fR\tcomponent\x12\x12\n" +
@@ -1728,7 +1816,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x06author\x18\x05 \x01(\fR\x06author\x126\n" +
 	"\x17author_is_administrator\x18\x06 \x01(\bR\x15authorIsAdministrator\x12\x1a\n" +
 	"\brevision\x18\a \x01(\x06R\brevision\x12\x14\n" +
-	"\x05moved\x18\b \x01(\x03R\x05moved\"\x8e\x01\n" +
+	"\x05moved\x18\b \x01(\x03R\x05moved\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\x8e\x01\n" +
 	"\n" +
 	"Assignment\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
