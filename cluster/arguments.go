@@ -16,6 +16,8 @@ const (
 	argDeadLetter = "x-dead-letter-exchange"
 	argNamePrefix = "x-name-prefix"
 
+	argDeadLetterKey = "x-dead-letter-routing-key"
+
 	argConsumerTimeout = "x-consumer-timeout" // of basic.consume, too
 	argAckLease        = "x-ack-lease"        // likewise
 )

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
@@ -11,26 +12,45 @@ import (
 )
 
 // A redeclare must match the existing exchange (docs/behaviour.md 3.3) or queue (5.6). Unknown
-// arguments are not compared.
+// arguments are not compared. The former arguments of an altered object match too, each set as a
+// whole.
 
 // alternateExchange is the argument that names where an exchange sends what it cannot route.
 const alternateExchange = "alternate-exchange"
 
-// checkExchangeEquivalence compares the declare s with the exchange that exists.
-func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) error {
+// checkExchangeEquivalence compares the declare s with the exchange that exists. former is set if s
+// has former arguments of x.
+func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) (former bool, _ error) {
 	r := resource{kindExchange, x.Name, x.VHost}
 	if x.Type != s.Type {
-		return errInequivalent("type", r, "'"+s.Type+"'", "'"+x.Type+"'")
+		return false, errInequivalent("type", r, "'"+s.Type+"'", "'"+x.Type+"'")
 	}
 	if err := cmp.Or(compareFlag("durable", r, s.Durable, x.Durable),
 		compareFlag("auto_delete", r, s.AutoDelete, x.AutoDelete),
 		compareFlag("internal", r, s.Internal, x.Internal)); err != nil {
-		return err
+		return false, err
 	}
-	current, err := storedArguments(x.Arguments, r)
-	if err != nil {
-		return err
+	return matchAny(r, x.Arguments, x.Former, func(stored wire.Table) error { return compareExchangeArguments(x, s, stored) })
+}
+
+// matchAny returns the error of compare for the present arguments of r, unless it accepts former ones.
+func matchAny(r resource, present []byte, former [][]byte, compare func(stored wire.Table) error) (isFormer bool, _ error) {
+	mismatch := func(encoded []byte) error {
+		stored, err := storedArguments(encoded, r)
+		if err != nil {
+			return err
+		}
+		return compare(stored)
 	}
+	err := mismatch(present)
+	if err != nil && slices.ContainsFunc(former, func(f []byte) bool { return mismatch(f) == nil }) {
+		return true, nil
+	}
+	return false, err
+}
+
+func compareExchangeArguments(x *meta.Exchange, s *ExchangeSpec, current wire.Table) error {
+	r := resource{kindExchange, x.Name, x.VHost}
 	if name := typeArguments[x.Type]; name != "" {
 		if err := compareArgument(name, r, s.Arguments, current); err != nil {
 			return err
@@ -51,20 +71,21 @@ func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) error {
 var typeArguments = map[string]string{exchange.Delayed: exchange.DelayedTypeArgument, exchange.Upstream: exchange.MaxHopsArgument}
 
 // checkQueueEquivalence compares the declare s, from the connection that owner names, with the
-// queue that exists.
-func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) error {
+// queue that exists. former is set if s has former arguments of q.
+func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) (former bool, _ error) {
 	r := resource{kindQueue, q.Name, q.VHost}
 	if q.Exclusive != s.Exclusive || q.Exclusive && !owner.owns(q) {
-		return errLocked(r)
+		return false, errLocked(r)
 	}
 	if err := cmp.Or(compareFlag("durable", r, s.Durable && !s.Exclusive, q.Durable),
 		compareFlag("auto_delete", r, s.AutoDelete, q.AutoDelete)); err != nil {
-		return err
+		return false, err
 	}
-	current, err := storedArguments(q.Arguments, r)
-	if err != nil {
-		return err
-	}
+	return matchAny(r, q.Arguments, q.Former, func(stored wire.Table) error { return compareQueueArguments(q, s, stored) })
+}
+
+func compareQueueArguments(q *meta.Queue, s *QueueSpec, current wire.Table) error {
+	r := resource{kindQueue, q.Name, q.VHost}
 	if len(current) == 0 && len(s.Arguments) == 0 {
 		return nil
 	}
@@ -146,4 +167,16 @@ func plainTerm(v wire.Value) string {
 		return v.Str
 	}
 	return wire.ErlangTerm(v)
+}
+
+// redeclareQueue checks the declare s of a queue that exists.
+func (a *Access) redeclareQueue(q *meta.Queue, s *QueueSpec) error {
+	_, err := checkQueueEquivalence(q, s, a.conn)
+	return err
+}
+
+// redeclareExchange checks the declare s of an exchange that exists.
+func (a *Access) redeclareExchange(x *meta.Exchange, s *ExchangeSpec) error {
+	_, err := checkExchangeEquivalence(x, s)
+	return err
 }

@@ -88,6 +88,8 @@ func clientError(err error, r resource) error {
 			return errNotFound(resource{kindQueue, name.Name, name.VHost})
 		case errors.Is(err, meta.ErrExchangeInUse):
 			return errPrecondition("%s in use", resource{kindExchange, name.Name, name.VHost})
+		case errors.Is(err, meta.ErrArgumentsChanged):
+			return errPrecondition("the arguments of %s have changed meanwhile", r)
 		case errors.Is(err, meta.ErrNoVHost):
 			return wire.Errorf(wire.InternalError, "vhost '%s' is down", name.Name)
 		}

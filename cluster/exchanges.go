@@ -47,7 +47,7 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 		return err
 	}
 	if x := a.broker.State().Exchange(a.vhost, s.Name); x != nil {
-		return checkExchangeEquivalence(x, &s)
+		return a.redeclareExchange(x, &s)
 	}
 	if err := a.checkNewExchange(r, &s); err != nil {
 		return err
@@ -65,7 +65,7 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 		return clientError(err, r)
 	}
 	// Another client may have declared it first.
-	return checkExchangeEquivalence(result.Exchange, &s)
+	return a.redeclareExchange(result.Exchange, &s)
 }
 
 // LeaseExchange is where clients publish to extend a lease. Their channels handle those messages, so

@@ -41,7 +41,7 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 	return a.inspect(r, func() (queue.Handle, bool, error) {
 		q, h, made, err := a.ensureQueue(r, &s, generated)
 		if err == nil {
-			err = checkQueueEquivalence(q, &s, a.conn)
+			err = a.redeclareQueue(q, &s)
 		}
 		return h, made, err
 	})

@@ -101,7 +101,7 @@ func (a *Access) createStream(s QueueSpec) (created bool, err error) {
 	case !q.IsStream():
 		return false, errInequivalent(argQueueType, r, "'"+typeStream+"'", "'"+q.Type+"'")
 	}
-	return created, checkQueueEquivalence(q, &s, a.conn)
+	return created, a.redeclareQueue(q, &s)
 }
 
 // electionTries bounds awaitElection. Each try waits a second.

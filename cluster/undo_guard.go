@@ -29,12 +29,13 @@ type UndoGuards struct {
 
 // SettingsChange is a change of what decides the settings of a vhost's queues.
 type SettingsChange struct {
-	VHost    string
-	Policies []policy.Step     // Before needs only a name, and need not exist
-	Merge    *bool             // whether all matching policies will apply; nil keeps that
-	Types    map[string]string // for a conversion, which changes nothing else: the new type by queue
-	Deleted  map[string]bool   // queues
-	Defaults bool              // the defaults of undo may change too
+	VHost     string
+	Policies  []policy.Step     // Before needs only a name, and need not exist
+	Merge     *bool             // whether all matching policies will apply; nil keeps that
+	Types     map[string]string // for a conversion, which changes nothing else: the new type by queue
+	Arguments map[string][]byte // the new arguments of altered queues, encoded
+	Deleted   map[string]bool   // queues
+	Defaults  bool              // the defaults of undo may change too
 }
 
 type guardedKey struct{}
@@ -75,6 +76,9 @@ func (g *UndoGuards) plan(c SettingsChange) (begin, end []meta.Command) {
 		changed := *q
 		if kind, ok := c.Types[q.Name]; ok {
 			changed.Type = kind
+		}
+		if args, ok := c.Arguments[q.Name]; ok {
+			changed.Arguments = args
 		}
 		was, _ := before.settingsOf(q)
 		next, _ := after.settingsOf(&changed)

@@ -51,7 +51,7 @@ func Of(entity meta.Entity) (vhost string, bytes int) {
 	case *meta.TopicPermission:
 		return e.VHost, entityBytes + text(e.VHost, e.User, e.Exchange, e.Write, e.Read)
 	case *meta.Exchange:
-		return e.VHost, Basic(e) + text(e.VHost, e.Creator)
+		return e.VHost, Basic(e) + text(e.VHost, e.Creator) + ofFormer(e.Former)
 	case *meta.Binding:
 		return e.VHost, entityBytes + Basic(e) + text(e.VHost) + exchange.CompiledSize(e.Arguments)
 	case *meta.Queue:
@@ -72,6 +72,7 @@ func Of(entity meta.Entity) (vhost string, bytes int) {
 
 func ofQueue(q *meta.Queue) (vhost string, bytes int) {
 	bytes = queueBytes + usedBytes + text(q.VHost, q.Name, q.Creator) + TextCopies*len(q.Arguments) + subqueueBytes*subqueues(q)
+	bytes += ofFormer(q.Former)
 	if q.Group != 0 && !q.IsStream() {
 		bytes += replicaBytes
 	}
@@ -85,6 +86,14 @@ func ofQueue(q *meta.Queue) (vhost string, bytes int) {
 		bytes += entityBytes + len(b.Source) + len(b.Destination) + len(b.RoutingKey) + len(b.Arguments)
 	}
 	return q.Shelved.VHost, bytes
+}
+
+// ofFormer returns the bytes of an object's former arguments.
+func ofFormer(former [][]byte) (bytes int) {
+	for _, f := range former {
+		bytes += Value + TextCopies*len(f)
+	}
+	return bytes
 }
 
 // subqueues returns how many lists of messages q has beside the first.

@@ -82,7 +82,7 @@ func decodeOwner(m *metav1.Owner) Owner {
 func (x *Exchange) encode() *metav1.Exchange {
 	return &metav1.Exchange{
 		Vhost: []byte(x.VHost), Name: []byte(x.Name), Type: []byte(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
-		Internal: x.Internal, Arguments: x.Arguments, Owner: x.Owner.encode(), Leader: x.Leader, Guard: x.Sequencer,
+		Internal: x.Internal, Arguments: x.Arguments, Former: x.Former, Owner: x.Owner.encode(), Leader: x.Leader, Guard: x.Sequencer,
 		Creator:   []byte(x.Creator),
 		ManagedBy: []byte(x.ManagedBy),
 	}
@@ -91,7 +91,7 @@ func (x *Exchange) encode() *metav1.Exchange {
 func decodeExchange(m *metav1.Exchange) *Exchange {
 	return &Exchange{
 		VHost: string(m.GetVhost()), Name: string(m.GetName()), Type: string(m.GetType()), Durable: m.GetDurable(),
-		AutoDelete: m.GetAutoDelete(), Internal: m.GetInternal(), Arguments: m.GetArguments(), Owner: decodeOwner(m.GetOwner()),
+		AutoDelete: m.GetAutoDelete(), Internal: m.GetInternal(), Arguments: m.GetArguments(), Former: m.GetFormer(), Owner: decodeOwner(m.GetOwner()),
 		Leader: m.GetLeader(), Sequencer: m.GetGuard(), Creator: string(m.GetCreator()),
 		ManagedBy: sharedName(m.GetManagedBy()),
 	}
@@ -100,7 +100,7 @@ func decodeExchange(m *metav1.Exchange) *Exchange {
 func (q *Queue) encode() *metav1.Queue {
 	return &metav1.Queue{
 		Id: q.ID, Vhost: []byte(q.VHost), Name: []byte(q.Name), Type: q.Type, Durable: q.Durable, AutoDelete: q.AutoDelete,
-		Exclusive: q.Exclusive, Arguments: q.Arguments, Leader: q.Leader, Owner: q.Owner.encode(), Connection: q.Connection,
+		Exclusive: q.Exclusive, Arguments: q.Arguments, Former: q.Former, Leader: q.Leader, Owner: q.Owner.encode(), Connection: q.Connection,
 		Group: q.Group, Attempt: q.Attempt, Generation: q.Generation, TwoPriorities: q.TwoPriorities,
 		PinnedLeader: q.PinnedLeader, PinnedMembers: q.PinnedMembers, Paused: q.Paused,
 		StrictPriorities: q.StrictPriorities, Creator: []byte(q.Creator), Shelved: q.Shelved.encode(),
@@ -112,7 +112,7 @@ func (q *Queue) encode() *metav1.Queue {
 func decodeQueue(m *metav1.Queue) *Queue {
 	return &Queue{
 		ID: m.GetId(), VHost: string(m.GetVhost()), Name: string(m.GetName()), Type: m.GetType(), Durable: m.GetDurable(),
-		AutoDelete: m.GetAutoDelete(), Exclusive: m.GetExclusive(), Arguments: m.GetArguments(), Leader: m.GetLeader(),
+		AutoDelete: m.GetAutoDelete(), Exclusive: m.GetExclusive(), Arguments: m.GetArguments(), Former: m.GetFormer(), Leader: m.GetLeader(),
 		Owner: decodeOwner(m.GetOwner()), Connection: m.GetConnection(), Group: m.GetGroup(), Attempt: m.GetAttempt(),
 		Generation: m.GetGeneration(), TwoPriorities: m.GetTwoPriorities(), PinnedLeader: m.GetPinnedLeader(), PinnedMembers: m.GetPinnedMembers(),
 		Paused: m.GetPaused(), StrictPriorities: m.GetStrictPriorities(), Creator: string(m.GetCreator()), Shelved: decodeShelved(m.GetShelved()),

@@ -211,8 +211,9 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 	case *metav1.Command_DeclareQueue:
 		return DeclareQueue{*decodeQueue(k.DeclareQueue)}, nil
 	case *metav1.Command_SetQueueArguments:
-		q := decodeQueue(k.SetQueueArguments)
-		return SetQueueArguments{ID: q.ID, Arguments: q.Arguments}, nil
+		return decodeSetQueueArguments(k.SetQueueArguments), nil
+	case *metav1.Command_SetExchangeArguments:
+		return decodeSetExchangeArguments(k.SetExchangeArguments), nil
 	case *metav1.Command_DeleteQueue:
 		c := k.DeleteQueue
 		return DeleteQueue{VHost: string(c.GetVhost()), Name: string(c.GetName()), ID: c.GetId(), Shelve: c.GetShelve()}, nil

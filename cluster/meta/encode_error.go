@@ -32,6 +32,8 @@ var wireErrors = map[metav1.ForwardError_Code]error{
 	metav1.ForwardError_CODE_NODE_NAME_TAKEN:  ErrNodeNameTaken,
 	metav1.ForwardError_CODE_QUEUE_MOVED:      ErrQueueMoved,
 
+	metav1.ForwardError_CODE_ARGUMENTS_CHANGED: ErrArgumentsChanged,
+
 	metav1.ForwardError_CODE_NO_REPLICA_GROUP:      ErrNoReplicaGroup,
 	metav1.ForwardError_CODE_REPLICA_GROUP_CHANGED: ErrReplicaGroupChanged,
 }

@@ -72,6 +72,8 @@ type Exchange struct {
 	AutoDelete  bool
 	Internal    bool
 	Arguments   []byte
+	// Former is as in Queue.
+	Former [][]byte
 	// Owner is the run that owns a transient exchange. It is zero for a durable one.
 	Owner Owner
 	// Leader is the id of the node that leads the exchange's store (see StoreName), or "" if it has
@@ -135,6 +137,9 @@ type Queue struct {
 	Attempt     uint64 // increases with each attempt to leave Group; see ReturnQueue
 	Generation  uint64 // increases with each RegroupQueue
 	Creator     string // the user who declared it, if that is known; it is only shown
+	// Former holds the arguments from before each alteration that a redeclare may still have, the
+	// latest first.
+	Former [][]byte
 	// NamedQuorum says that the declaration itself named the type quorum, whereas Arguments also have
 	// a default type. It is only a hint for RabbitMQ's copy of the queue: older releases drop it.
 	NamedQuorum bool

@@ -23,6 +23,8 @@ var (
 	ErrQueueMoved      = errors.New("queue has another leader") // MoveQueue
 	ErrInvalidArgument = errors.New("invalid argument")         // such as an empty name
 
+	ErrArgumentsChanged = errors.New("arguments have changed meanwhile") // SetQueueArguments, SetExchangeArguments
+
 	ErrNoReplicaGroup      = errors.New("no such replica group")
 	ErrReplicaGroupChanged = errors.New("replica group has other members") // ChangeReplicaGroup
 )

@@ -86,7 +86,7 @@ func (g *Group) handleCommands(ctx context.Context, commands []*metav1.ForwardCo
 			m.Elided = m.Exchange != nil || m.Queue != nil
 			m.Exchange, m.Queue = nil, nil
 		}
-		room -= len(m.GetExchange().GetArguments()) + len(m.GetQueue().GetArguments())
+		room -= proto.Size(m.Exchange) + proto.Size(m.Queue)
 		response.Results[i] = m
 	}
 	return response

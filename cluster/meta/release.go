@@ -196,6 +196,12 @@ func (c actedCommand) describe() (text string) {
 		text = "a change at the primary"
 	case PauseQueue:
 		text = "the pause of a queue"
+	case SetExchangeArguments:
+		text = "the alteration of an exchange"
+	case SetQueueArguments:
+		if c.Replaces != 0 {
+			text = "the alteration of a queue"
+		}
 	case PutPolicy:
 		text = fmt.Sprintf("policy %q in vhost %q", c.Policy.Name, c.Policy.VHost)
 	}

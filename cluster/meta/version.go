@@ -247,6 +247,7 @@ func versionOf(c Command) uint32 {
 		n.always(FeatureDropping)
 	case DeclareQueue:
 		n.arguments(c.Queue.Arguments)
+		n.when(len(c.Queue.Former) > 0, FeatureAltering)
 		n.when(c.Queue.Group != 0, FeatureReplicas)
 		n.when(c.Queue.TwoPriorities, FeatureTwoPriorities)
 		n.when(c.Queue.StrictPriorities, FeatureRabbit43)
@@ -261,6 +262,9 @@ func versionOf(c Command) uint32 {
 	case SetQueueArguments:
 		n.always(FeatureMQTT)
 		n.arguments(c.Arguments)
+		n.when(c.Replaces != 0 || len(c.Former) > 0, FeatureAltering)
+	case SetExchangeArguments:
+		n.always(FeatureAltering)
 	case ConvertQueue:
 		n.always(FeatureReplicas)
 		n.when(c.Attempt != 0, FeatureReturns)
@@ -272,6 +276,7 @@ func versionOf(c Command) uint32 {
 		n.always(FeatureRegrouping)
 	case DeclareExchange:
 		n.when(c.Exchange.Sequencer != "", FeatureSequencers)
+		n.when(len(c.Exchange.Former) > 0, FeatureAltering)
 		n.when(c.Group != 0, FeatureStores)
 		n.when(c.Exchange.Type == "x-federation-upstream", FeatureJobs)
 		n.when(c.Exchange.routesAs("x-jms-topic"), FeatureSelectors)

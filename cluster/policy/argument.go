@@ -26,6 +26,8 @@ var (
 	QueueArguments = argumentRules(func(k key) bool { return k.targets&queues != 0 })
 	// ExchangeArguments are the rules for the deduplication arguments of exchange.declare.
 	ExchangeArguments = argumentRules(func(k key) bool { return k.targets&exchange != 0 && k.name == "" })
+	// AlterableExchangeArguments are the rules for those arguments of an exchange that are Alterable.
+	AlterableExchangeArguments = argumentRules(func(k key) bool { return k.targets&exchange != 0 && k.name != "" })
 	// ConsumeArguments are the rules for basic.consume.
 	ConsumeArguments = []ArgumentRule{{Name: "x-priority"}, {Name: "x-consumer-timeout", domain: amount}, {Name: "x-ack-lease", domain: consumerLease}}
 )
@@ -45,6 +47,12 @@ func QueueArgument(name string) *ArgumentRule {
 		return &QueueArguments[i]
 	}
 	return nil
+}
+
+// Alterable reports whether a policy can also set the named argument, which can therefore change in
+// place.
+func Alterable(argument string) bool {
+	return argument != "" && slices.ContainsFunc(keys, func(k key) bool { return k.argument == argument })
 }
 
 // Tolerated reports whether RabbitMQ 4.2 stores the argument with any value, so that applications and

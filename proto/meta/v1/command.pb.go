@@ -119,6 +119,7 @@ type Command struct {
 	//	*Command_CountMoved
 	//	*Command_UpdateMigration
 	//	*Command_SetQueueArguments
+	//	*Command_SetExchangeArguments
 	//	*Command_SetZone
 	//	*Command_PinQueues
 	//	*Command_PauseQueue
@@ -522,6 +523,15 @@ func (x *Command) GetSetQueueArguments() *Queue {
 	return nil
 }
 
+func (x *Command) GetSetExchangeArguments() *Exchange {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetExchangeArguments); ok {
+			return x.SetExchangeArguments
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetZone() *Node {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetZone); ok {
@@ -758,7 +768,11 @@ type Command_UpdateMigration struct {
 
 type Command_SetQueueArguments struct {
 	// Since version 13.
-	SetQueueArguments *Queue `protobuf:"bytes,60,opt,name=set_queue_arguments,json=setQueueArguments,proto3,oneof"` // only its id and arguments
+	SetQueueArguments *Queue `protobuf:"bytes,60,opt,name=set_queue_arguments,json=setQueueArguments,proto3,oneof"` // only its id, arguments, former and replaces
+}
+
+type Command_SetExchangeArguments struct {
+	SetExchangeArguments *Exchange `protobuf:"bytes,61,opt,name=set_exchange_arguments,json=setExchangeArguments,proto3,oneof"` // likewise, with vhost and name. Since version 20
 }
 
 type Command_SetZone struct {
@@ -869,6 +883,8 @@ func (*Command_CountMoved) isCommand_Kind() {}
 func (*Command_UpdateMigration) isCommand_Kind() {}
 
 func (*Command_SetQueueArguments) isCommand_Kind() {}
+
+func (*Command_SetExchangeArguments) isCommand_Kind() {}
 
 func (*Command_SetZone) isCommand_Kind() {}
 
@@ -2401,7 +2417,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\x1a\x1cproto/meta/v1/snapshot.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xda\x18\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xad\x19\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2451,7 +2467,8 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\vcount_moved\x18* \x01(\v2\x1a.brokerd.meta.v1.ParameterH\x00R\n" +
 	"countMoved\x12G\n" +
 	"\x10update_migration\x183 \x01(\v2\x1a.brokerd.meta.v1.MigrationH\x00R\x0fupdateMigration\x12H\n" +
-	"\x13set_queue_arguments\x18< \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\x11setQueueArguments\x122\n" +
+	"\x13set_queue_arguments\x18< \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\x11setQueueArguments\x12Q\n" +
+	"\x16set_exchange_arguments\x18= \x01(\v2\x19.brokerd.meta.v1.ExchangeH\x00R\x14setExchangeArguments\x122\n" +
 	"\bset_zone\x18F \x01(\v2\x15.brokerd.meta.v1.NodeH\x00R\asetZone\x12;\n" +
 	"\n" +
 	"pin_queues\x18G \x01(\v2\x1a.brokerd.meta.v1.PinQueuesH\x00R\tpinQueues\x129\n" +
@@ -2676,24 +2693,25 @@ var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	35, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
 	38, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
 	32, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
-	36, // 39: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
-	4,  // 40: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
-	32, // 41: brokerd.meta.v1.Command.pause_queue:type_name -> brokerd.meta.v1.Queue
-	3,  // 42: brokerd.meta.v1.Command.set_behaviour:type_name -> brokerd.meta.v1.SetBehaviour
-	39, // 43: brokerd.meta.v1.Command.update_pairing:type_name -> brokerd.meta.v1.Pairing
-	2,  // 44: brokerd.meta.v1.Command.while_paired:type_name -> brokerd.meta.v1.WhilePaired
-	40, // 45: brokerd.meta.v1.Command.set_managed_by:type_name -> brokerd.meta.v1.SnapshotRecord
-	1,  // 46: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
-	27, // 47: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	28, // 48: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	29, // 49: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	41, // 50: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	42, // 51: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	31, // 39: brokerd.meta.v1.Command.set_exchange_arguments:type_name -> brokerd.meta.v1.Exchange
+	36, // 40: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
+	4,  // 41: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
+	32, // 42: brokerd.meta.v1.Command.pause_queue:type_name -> brokerd.meta.v1.Queue
+	3,  // 43: brokerd.meta.v1.Command.set_behaviour:type_name -> brokerd.meta.v1.SetBehaviour
+	39, // 44: brokerd.meta.v1.Command.update_pairing:type_name -> brokerd.meta.v1.Pairing
+	2,  // 45: brokerd.meta.v1.Command.while_paired:type_name -> brokerd.meta.v1.WhilePaired
+	40, // 46: brokerd.meta.v1.Command.set_managed_by:type_name -> brokerd.meta.v1.SnapshotRecord
+	1,  // 47: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
+	27, // 48: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	28, // 49: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	29, // 50: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	41, // 51: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	42, // 52: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2743,6 +2761,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_CountMoved)(nil),
 		(*Command_UpdateMigration)(nil),
 		(*Command_SetQueueArguments)(nil),
+		(*Command_SetExchangeArguments)(nil),
 		(*Command_SetZone)(nil),
 		(*Command_PinQueues)(nil),
 		(*Command_PauseQueue)(nil),

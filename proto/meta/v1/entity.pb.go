@@ -486,6 +486,8 @@ type Exchange struct {
 	AutoDelete    bool                   `protobuf:"varint,5,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
 	Internal      bool                   `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
 	Arguments     []byte                 `protobuf:"bytes,7,opt,name=arguments,proto3" json:"arguments,omitempty"`                   // encoded AMQP field table without its length
+	Former        [][]byte               `protobuf:"bytes,32,rep,name=former,proto3" json:"former,omitempty"`                        // as in Queue
+	Replaces      uint64                 `protobuf:"fixed64,33,opt,name=replaces,proto3" json:"replaces,omitempty"`                  // as in Queue
 	Owner         *Owner                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`                           // optional
 	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`                         // leader of the internal queue that stores its messages, if it has one
 	Guard         string                 `protobuf:"bytes,10,opt,name=guard,proto3" json:"guard,omitempty"`                          // leader of its sequencer, if it has one. Since version 3
@@ -575,6 +577,20 @@ func (x *Exchange) GetArguments() []byte {
 	return nil
 }
 
+func (x *Exchange) GetFormer() [][]byte {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+func (x *Exchange) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
 func (x *Exchange) GetOwner() *Owner {
 	if x != nil {
 		return x.Owner
@@ -626,7 +642,9 @@ type Queue struct {
 	Durable    bool                   `protobuf:"varint,5,opt,name=durable,proto3" json:"durable,omitempty"`
 	AutoDelete bool                   `protobuf:"varint,6,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
 	Exclusive  bool                   `protobuf:"varint,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	Arguments  []byte                 `protobuf:"bytes,8,opt,name=arguments,proto3" json:"arguments,omitempty"` // encoded AMQP field table without its length
+	Arguments  []byte                 `protobuf:"bytes,8,opt,name=arguments,proto3" json:"arguments,omitempty"`  // encoded AMQP field table without its length
+	Former     [][]byte               `protobuf:"bytes,32,rep,name=former,proto3" json:"former,omitempty"`       // earlier arguments that a redeclare may still have. Since version 20
+	Replaces   uint64                 `protobuf:"fixed64,33,opt,name=replaces,proto3" json:"replaces,omitempty"` // only in a command that sets arguments: the digest of the old ones. Since version 20
 	Leader     string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`
 	Owner      *Owner                 `protobuf:"bytes,10,opt,name=owner,proto3" json:"owner,omitempty"` // optional
 	Connection uint64                 `protobuf:"varint,11,opt,name=connection,proto3" json:"connection,omitempty"`
@@ -732,6 +750,20 @@ func (x *Queue) GetArguments() []byte {
 		return x.Arguments
 	}
 	return nil
+}
+
+func (x *Queue) GetFormer() [][]byte {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+func (x *Queue) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
 }
 
 func (x *Queue) GetLeader() string {
@@ -1723,7 +1755,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"managed_by\x18( \x01(\fR\tmanagedBy\"=\n" +
 	"\x05Owner\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xe8\x02\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x9c\x03\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x12\n" +
@@ -1732,7 +1764,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\vauto_delete\x18\x05 \x01(\bR\n" +
 	"autoDelete\x12\x1a\n" +
 	"\binternal\x18\x06 \x01(\bR\binternal\x12\x1c\n" +
-	"\targuments\x18\a \x01(\fR\targuments\x12,\n" +
+	"\targuments\x18\a \x01(\fR\targuments\x12\x16\n" +
+	"\x06former\x18  \x03(\fR\x06former\x12\x1a\n" +
+	"\breplaces\x18! \x01(\x06R\breplaces\x12,\n" +
 	"\x05owner\x18\b \x01(\v2\x16.brokerd.meta.v1.OwnerR\x05owner\x12\x16\n" +
 	"\x06leader\x18\t \x01(\tR\x06leader\x12\x14\n" +
 	"\x05guard\x18\n" +
@@ -1740,7 +1774,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
 	"\acreator\x18\f \x01(\fR\acreator\x12\x1d\n" +
 	"\n" +
-	"managed_by\x18( \x01(\fR\tmanagedBy\"\xca\x05\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\"\xfe\x05\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1751,6 +1785,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"autoDelete\x12\x1c\n" +
 	"\texclusive\x18\a \x01(\bR\texclusive\x12\x1c\n" +
 	"\targuments\x18\b \x01(\fR\targuments\x12\x16\n" +
+	"\x06former\x18  \x03(\fR\x06former\x12\x1a\n" +
+	"\breplaces\x18! \x01(\x06R\breplaces\x12\x16\n" +
 	"\x06leader\x18\t \x01(\tR\x06leader\x12,\n" +
 	"\x05owner\x18\n" +
 	" \x01(\v2\x16.brokerd.meta.v1.OwnerR\x05owner\x12\x1e\n" +
