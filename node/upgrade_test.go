@@ -104,7 +104,7 @@ func TestFinishDiscardsOnlyByForce(t *testing.T) {
 
 func TestBrokerLeavesTheWayBackOpen(t *testing.T) {
 	testwait.Long(t)
-	for _, from := range []meta.Release{meta.Release03, meta.Release04, meta.Release05} {
+	for _, from := range []meta.Release{meta.Release03, meta.Release04, meta.Release05, meta.Release07} {
 		t.Run(from.String(), func(t *testing.T) {
 			upgraded(t, from, 2, func(c *three, t *testing.T) {
 				ch, admin := c.channel(t, 1), c.Nodes[0].Admin()

@@ -23,11 +23,11 @@ type Origin struct {
 }
 
 // OriginOf gives half of the seeds RabbitMQ mode, and a quarter an upgrade. Each choice has its own
-// bits of the seed, and the lowest one chooses short logs, so 32 rounds have all combinations.
+// bits of the seed, and the lowest one chooses short logs, so 48 rounds have all combinations.
 func OriginOf(seed uint64) Origin {
 	o := Origin{RabbitMode: seed/2%2 == 1}
 	if seed/4%4 == 2 {
-		o.From = [...]meta.Release{meta.Release05, meta.Release06}[seed/16%2]
+		o.From = [...]meta.Release{meta.Release05, meta.Release06, meta.Release07}[seed/16%3]
 	}
 	return o
 }

@@ -14,7 +14,7 @@ const finishUpgrade part = "upgrade-finish"
 
 // earlierReleases are those whose behaviour keeps all rules. Before 0.5.0 a queue had no lasting
 // books, for example, and did not outlast a silence of its node.
-var earlierReleases = []meta.Release{meta.Release05, meta.Release06}
+var earlierReleases = []meta.Release{meta.Release05, meta.Release06, meta.Release07}
 
 // upgraded lets s begin with an unfinished upgrade. In half of the cases the operator finishes it just
 // before or after another event begins.

@@ -19,10 +19,8 @@ class Brokerd:
         self.site = site
 
     def set_up(self) -> None:
-        for section in ("Start", "A client", "The management UI", "Backup"):
+        for section in ("Start", "A client", "The management UI", "Backup", "Undo"):
             self.site.follow("three-nodes.md", section, quorum=self.site.options.queue_type)
-        if "upgrade" not in self.site.options.events:
-            self.site.follow("three-nodes.md", "Undo")
         self.site.follow("production.md", "A load balancer")
         self.site.on("node1", f"""echo {PASSWORD} | brokerctl users create {USER} --tags monitoring --new-password-file -
 brokerctl permissions set {USER}""")
@@ -45,7 +43,6 @@ brokerctl permissions set {USER}""")
     def upgrade(self, order: tuple[str, ...]) -> None:
         self.site.follow("upgrading.md", "Upgrading", order)
         self.site.follow("upgrading.md", "Finish the upgrade")
-        self.site.follow("three-nodes.md", "Undo")  # the last release keeps no unroutable messages
 
     def add_node4(self) -> None:
         self.site.follow(CHORES, "Add a node")
@@ -121,13 +118,7 @@ until {LOCAL_HTTP}{ready}; do sleep 1; done"""
 
     def program(self, name: str) -> str:
         """Returns the shell commands that run one of RabbitMQ's programs."""
-        if name != self.unit:
-            return f"exec -a {name} /usr/bin/brokerctl"
-        # Unlike RabbitMQ, 0.6.0 serves this site's stream client only with two settings of its own.
-        return f"""if brokerd version | grep -qF ' 0.6.0'; then
-    export BROKERD_AMQP_PROXY_PROTOCOL_LISTENERS=amqp,mqtt BROKERD_STREAM_TLS_ADVERTISED_HOST=$HOSTNAME
-fi
-exec -a {name} /usr/bin/brokerd"""
+        return f"exec -a {name} /usr/bin/{'brokerd' if name == self.unit else 'brokerctl'}"
 
     def install(self, node: str) -> None:
         """Sets up the service on a machine that has the package and its certificate."""
