@@ -123,6 +123,9 @@ func (u *upgrade) roll(brokerctl string) {
 		control(t, brokerctl, m, "nodes", "resume")
 		g.awaitLinks()
 		u.check("the upgrade of " + m.name)
+		if u.old.mqtt {
+			u.applyFiles(brokerctl, m)
+		}
 		switch e := (estate{g, map[*member]string{m: mqtt}}); {
 		case m != g.nodes[0]:
 		case u.old.records:

@@ -5,6 +5,7 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -156,9 +157,28 @@ func (r *roundTrip) linger(current release) {
 	over := time.After(everyJob)
 	control(r.t, current.brokerctl, r.g.nodes[0], "backup", "create", filepath.Join(r.t.TempDir(), "backup"))
 	control(r.t, current.brokerctl, r.g.nodes[1], "definitions", "export")
+	r.applyFiles(current.brokerctl, r.g.nodes[2])
 	r.fillLogs()
 	<-over
 	r.check("the background jobs")
+}
+
+// applyFiles changes a new virtual host by two files, as a deployment does. The second moves a binding,
+// and adds a limit with its route. That must work beside older nodes, and leave the way back open.
+func (u *upgrade) applyFiles(brokerctl string, m *member) {
+	const layout = `{
+		"queues": [{"name": %[1]q, "durable": true}, {"name": "dead", "durable": true}],
+		"bindings": [{"source": "amq.direct", "destination": %[1]q, "destination_type": "queue", "routing_key": "order"}],
+		"policies": [%[2]s]}`
+	const limit = `{"name": "limit", "pattern": "^second$", "apply-to": "queues",
+		"definition": {"max-length": 1, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"}}`
+	vhost, file := "filed-"+m.name, filepath.Join(u.t.TempDir(), "topology.json")
+	control(u.t, brokerctl, m, "vhosts", "create", vhost)
+	for _, content := range []string{fmt.Sprintf(layout, "first", ""), fmt.Sprintf(layout, "second", limit)} {
+		testmust.Succeed(u.t, os.WriteFile(file, []byte(content), 0o600))
+		control(u.t, brokerctl, m, "definitions", "apply", file, "--prune", "--vhost", vhost, "--yes")
+	}
+	control(u.t, brokerctl, m, "definitions", "diff", file, "--prune", "--vhost", vhost)
 }
 
 // fillLogs writes more than the Raft logs keep. The nodes then take a snapshot of the metadata, and
