@@ -83,6 +83,5 @@ func (n *nodes) noteExcuse(node string, number uint64) {
 
 // ofTopology reports whether a change only makes or deletes queues, exchanges or bindings.
 func ofTopology(change meta.Command) bool {
-	_, ends := change.(meta.EndOwner)
-	return ends || repeatable(change)
+	return meta.OfTopology(change) || repeatable(change)
 }

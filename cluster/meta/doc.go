@@ -23,6 +23,8 @@
 // number or map order. Cascading deletions, such as those of a queue's bindings, are part of the
 // command. Commands are versioned ([CommandVersion]), so that different releases can share a group.
 //
+// A [Transaction] makes many commands one change. A [Draft] shows beforehand what they will do.
+//
 // Exclusive and transient queues belong to one run of a node ([Owner]). They are deleted when that
 // node stops, or has been unreachable for cluster.node_timeout.
 //

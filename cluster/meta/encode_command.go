@@ -262,6 +262,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 	case *metav1.Command_WhilePaired:
 		c, err := decodeCommand(k.WhilePaired.GetCommand())
 		return WhilePaired{k.WhilePaired.GetRevision(), c}, err
+	case *metav1.Command_Transaction:
+		return decodeTransaction(k.Transaction)
 	case *metav1.Command_KeepExchanges:
 		return KeepExchanges{Node: k.KeepExchanges.GetNode()}, nil
 	case *metav1.Command_ReturnQueue:

@@ -31,6 +31,7 @@ var wireErrors = map[metav1.ForwardError_Code]error{
 	metav1.ForwardError_CODE_NODE_IN_USE:      ErrNodeInUse,
 	metav1.ForwardError_CODE_NODE_NAME_TAKEN:  ErrNodeNameTaken,
 	metav1.ForwardError_CODE_QUEUE_MOVED:      ErrQueueMoved,
+	metav1.ForwardError_CODE_CHANGED:          ErrChanged,
 
 	metav1.ForwardError_CODE_ARGUMENTS_CHANGED: ErrArgumentsChanged,
 

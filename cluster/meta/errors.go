@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Reasons for rejecting a command. Propose wraps all but ErrInvalidArgument in a *NameError.
+// Reasons for rejecting a command. Propose wraps all but ErrInvalidArgument and ErrChanged in a *NameError.
 var (
 	ErrNoVHost         = errors.New("no such vhost")
 	ErrNoUser          = errors.New("no such user")
@@ -27,6 +27,9 @@ var (
 
 	ErrNoReplicaGroup      = errors.New("no such replica group")
 	ErrReplicaGroupChanged = errors.New("replica group has other members") // ChangeReplicaGroup
+
+	// ErrChanged: a Transaction would not have the effect that its proposer has foreseen.
+	ErrChanged = errors.New("an object has changed meanwhile")
 )
 
 // Errors of the group itself.

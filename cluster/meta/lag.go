@@ -49,9 +49,7 @@ func (l machineLog) StoreLogs(entries []*raft.Log) error {
 // changes of the topology qualify, except those of the queues that this node may store.
 func leavesNoTrace(node string, commands []actedCommand, changes []Change) bool {
 	for _, c := range commands {
-		switch c.Command.(type) {
-		case DeclareQueue, DeleteQueue, DeclareExchange, DeleteExchange, Bind, Unbind, EndOwner:
-		default:
+		if !OfTopology(c.Command) {
 			return false
 		}
 	}

@@ -90,6 +90,9 @@ func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result,
 		return Result{}, err
 	}
 	m := c.encode()
+	if err := checkEncoded(m); err != nil {
+		return Result{}, err
+	}
 	m.Actor = []byte(actor)
 	data, err := proto.Marshal(m)
 	if err != nil {

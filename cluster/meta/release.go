@@ -171,6 +171,14 @@ func (s *State) WouldClose(c Command) bool {
 	return s.version < CommandVersion && s.closes(versionOf(c))
 }
 
+// Permits returns the error with which the leader would refuse c for its version, or nil.
+func (s *State) Permits(c Command) error {
+	if version := versionOf(c); version > s.version {
+		return s.Require(version)
+	}
+	return nil
+}
+
 // raise takes note of the version of an entry, before its commands are applied. It cannot depend on
 // their outcome, because an older release stops at the entry itself; see Group.rehearse.
 func (t *txn) raise(version uint32, l *raft.Log, commands []actedCommand) {
@@ -194,6 +202,8 @@ func (c actedCommand) describe() (text string) {
 		text = c.Cause
 	case WhilePaired:
 		text = "a change at the primary"
+	case Transaction:
+		text = "a file of definitions"
 	case PauseQueue:
 		text = "the pause of a queue"
 	case SetExchangeArguments:

@@ -313,6 +313,11 @@ func versionOf(c Command) uint32 {
 		n.always(FeaturePairs)
 	case WhilePaired:
 		n.always(max(FeaturePairs, versionOf(c.Command)))
+	case Transaction:
+		n.always(FeatureTransactions)
+		for _, part := range c.Commands {
+			n.always(versionOf(part))
+		}
 	case UpdateMigration:
 		n.always(FeatureMigrations)
 	case PutUser:

@@ -127,6 +127,7 @@ type Command struct {
 	//	*Command_UpdatePairing
 	//	*Command_WhilePaired
 	//	*Command_SetManagedBy
+	//	*Command_Transaction
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -595,6 +596,15 @@ func (x *Command) GetSetManagedBy() *SnapshotRecord {
 	return nil
 }
 
+func (x *Command) GetTransaction() *Transaction {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Transaction); ok {
+			return x.Transaction
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -806,6 +816,10 @@ type Command_SetManagedBy struct {
 	SetManagedBy *SnapshotRecord `protobuf:"bytes,73,opt,name=set_managed_by,json=setManagedBy,proto3,oneof"` // only the identity of the entity, and its new managed_by
 }
 
+type Command_Transaction struct {
+	Transaction *Transaction `protobuf:"bytes,52,opt,name=transaction,proto3,oneof"`
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -900,6 +914,69 @@ func (*Command_WhilePaired) isCommand_Kind() {}
 
 func (*Command_SetManagedBy) isCommand_Kind() {}
 
+func (*Command_Transaction) isCommand_Kind() {}
+
+// Transaction applies all of its commands or none.
+type Transaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Commands      []byte                 `protobuf:"bytes,1,opt,name=commands,proto3" json:"commands,omitempty"`     // a Batch without a version, in Snappy's block format
+	Effect        *uint64                `protobuf:"fixed64,2,opt,name=effect,proto3,oneof" json:"effect,omitempty"` // if it is set, the commands must have this effect
+	Creations     bool                   `protobuf:"varint,3,opt,name=creations,proto3" json:"creations,omitempty"`  // the effect covers new objects
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Transaction) Reset() {
+	*x = Transaction{}
+	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Transaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Transaction) ProtoMessage() {}
+
+func (x *Transaction) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
+func (*Transaction) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Transaction) GetCommands() []byte {
+	if x != nil {
+		return x.Commands
+	}
+	return nil
+}
+
+func (x *Transaction) GetEffect() uint64 {
+	if x != nil && x.Effect != nil {
+		return *x.Effect
+	}
+	return 0
+}
+
+func (x *Transaction) GetCreations() bool {
+	if x != nil {
+		return x.Creations
+	}
+	return false
+}
+
 // WhilePaired applies a command only if the pairing has this revision.
 type WhilePaired struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -911,7 +988,7 @@ type WhilePaired struct {
 
 func (x *WhilePaired) Reset() {
 	*x = WhilePaired{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1000,7 @@ func (x *WhilePaired) String() string {
 func (*WhilePaired) ProtoMessage() {}
 
 func (x *WhilePaired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1013,7 @@ func (x *WhilePaired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhilePaired.ProtoReflect.Descriptor instead.
 func (*WhilePaired) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{2}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WhilePaired) GetRevision() uint64 {
@@ -964,7 +1041,7 @@ type SetBehaviour struct {
 
 func (x *SetBehaviour) Reset() {
 	*x = SetBehaviour{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1053,7 @@ func (x *SetBehaviour) String() string {
 func (*SetBehaviour) ProtoMessage() {}
 
 func (x *SetBehaviour) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1066,7 @@ func (x *SetBehaviour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBehaviour.ProtoReflect.Descriptor instead.
 func (*SetBehaviour) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{3}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SetBehaviour) GetRelease() uint32 {
@@ -1018,7 +1095,7 @@ type PinQueues struct {
 
 func (x *PinQueues) Reset() {
 	*x = PinQueues{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1107,7 @@ func (x *PinQueues) String() string {
 func (*PinQueues) ProtoMessage() {}
 
 func (x *PinQueues) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1120,7 @@ func (x *PinQueues) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinQueues.ProtoReflect.Descriptor instead.
 func (*PinQueues) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PinQueues) GetIds() []uint64 {
@@ -1080,7 +1157,7 @@ type Initialize struct {
 
 func (x *Initialize) Reset() {
 	*x = Initialize{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1169,7 @@ func (x *Initialize) String() string {
 func (*Initialize) ProtoMessage() {}
 
 func (x *Initialize) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1182,7 @@ func (x *Initialize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initialize.ProtoReflect.Descriptor instead.
 func (*Initialize) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Initialize) GetVhost() *VHost {
@@ -1145,7 +1222,7 @@ type DeleteVHost struct {
 
 func (x *DeleteVHost) Reset() {
 	*x = DeleteVHost{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1234,7 @@ func (x *DeleteVHost) String() string {
 func (*DeleteVHost) ProtoMessage() {}
 
 func (x *DeleteVHost) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1247,7 @@ func (x *DeleteVHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVHost.ProtoReflect.Descriptor instead.
 func (*DeleteVHost) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteVHost) GetName() []byte {
@@ -1189,7 +1266,7 @@ type DeleteUser struct {
 
 func (x *DeleteUser) Reset() {
 	*x = DeleteUser{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1278,7 @@ func (x *DeleteUser) String() string {
 func (*DeleteUser) ProtoMessage() {}
 
 func (x *DeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1291,7 @@ func (x *DeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUser.ProtoReflect.Descriptor instead.
 func (*DeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteUser) GetName() []byte {
@@ -1234,7 +1311,7 @@ type ClearPermission struct {
 
 func (x *ClearPermission) Reset() {
 	*x = ClearPermission{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1323,7 @@ func (x *ClearPermission) String() string {
 func (*ClearPermission) ProtoMessage() {}
 
 func (x *ClearPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1336,7 @@ func (x *ClearPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearPermission.ProtoReflect.Descriptor instead.
 func (*ClearPermission) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClearPermission) GetUser() []byte {
@@ -1288,7 +1365,7 @@ type ClearTopicPermission struct {
 
 func (x *ClearTopicPermission) Reset() {
 	*x = ClearTopicPermission{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1377,7 @@ func (x *ClearTopicPermission) String() string {
 func (*ClearTopicPermission) ProtoMessage() {}
 
 func (x *ClearTopicPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1390,7 @@ func (x *ClearTopicPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearTopicPermission.ProtoReflect.Descriptor instead.
 func (*ClearTopicPermission) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClearTopicPermission) GetUser() []byte {
@@ -1356,7 +1433,7 @@ type DeleteExchange struct {
 
 func (x *DeleteExchange) Reset() {
 	*x = DeleteExchange{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1445,7 @@ func (x *DeleteExchange) String() string {
 func (*DeleteExchange) ProtoMessage() {}
 
 func (x *DeleteExchange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1458,7 @@ func (x *DeleteExchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExchange.ProtoReflect.Descriptor instead.
 func (*DeleteExchange) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteExchange) GetVhost() []byte {
@@ -1424,7 +1501,7 @@ type DeleteQueue struct {
 
 func (x *DeleteQueue) Reset() {
 	*x = DeleteQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1513,7 @@ func (x *DeleteQueue) String() string {
 func (*DeleteQueue) ProtoMessage() {}
 
 func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1526,7 @@ func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueue.ProtoReflect.Descriptor instead.
 func (*DeleteQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteQueue) GetVhost() []byte {
@@ -1491,7 +1568,7 @@ type DeletePolicy struct {
 
 func (x *DeletePolicy) Reset() {
 	*x = DeletePolicy{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1503,7 +1580,7 @@ func (x *DeletePolicy) String() string {
 func (*DeletePolicy) ProtoMessage() {}
 
 func (x *DeletePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1516,7 +1593,7 @@ func (x *DeletePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePolicy.ProtoReflect.Descriptor instead.
 func (*DeletePolicy) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeletePolicy) GetVhost() []byte {
@@ -1551,7 +1628,7 @@ type DeleteParameter struct {
 
 func (x *DeleteParameter) Reset() {
 	*x = DeleteParameter{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1640,7 @@ func (x *DeleteParameter) String() string {
 func (*DeleteParameter) ProtoMessage() {}
 
 func (x *DeleteParameter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1653,7 @@ func (x *DeleteParameter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteParameter.ProtoReflect.Descriptor instead.
 func (*DeleteParameter) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteParameter) GetVhost() []byte {
@@ -1609,7 +1686,7 @@ type AssignJobs struct {
 
 func (x *AssignJobs) Reset() {
 	*x = AssignJobs{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1698,7 @@ func (x *AssignJobs) String() string {
 func (*AssignJobs) ProtoMessage() {}
 
 func (x *AssignJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1711,7 @@ func (x *AssignJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignJobs.ProtoReflect.Descriptor instead.
 func (*AssignJobs) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AssignJobs) GetAssignments() []*Assignment {
@@ -1654,7 +1731,7 @@ type StartNode struct {
 
 func (x *StartNode) Reset() {
 	*x = StartNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1743,7 @@ func (x *StartNode) String() string {
 func (*StartNode) ProtoMessage() {}
 
 func (x *StartNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1756,7 @@ func (x *StartNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartNode.ProtoReflect.Descriptor instead.
 func (*StartNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StartNode) GetName() string {
@@ -1706,7 +1783,7 @@ type EndOwner struct {
 
 func (x *EndOwner) Reset() {
 	*x = EndOwner{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1795,7 @@ func (x *EndOwner) String() string {
 func (*EndOwner) ProtoMessage() {}
 
 func (x *EndOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1808,7 @@ func (x *EndOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndOwner.ProtoReflect.Descriptor instead.
 func (*EndOwner) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EndOwner) GetOwner() *Owner {
@@ -1758,7 +1835,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1847,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1860,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetDraining) GetNode() string {
@@ -1812,7 +1889,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +1901,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +1914,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveNode) GetNode() string {
@@ -1881,7 +1958,7 @@ type MoveQueue struct {
 
 func (x *MoveQueue) Reset() {
 	*x = MoveQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +1970,7 @@ func (x *MoveQueue) String() string {
 func (*MoveQueue) ProtoMessage() {}
 
 func (x *MoveQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +1983,7 @@ func (x *MoveQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveQueue.ProtoReflect.Descriptor instead.
 func (*MoveQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MoveQueue) GetId() uint64 {
@@ -1960,7 +2037,7 @@ type ConvertQueue struct {
 
 func (x *ConvertQueue) Reset() {
 	*x = ConvertQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2049,7 @@ func (x *ConvertQueue) String() string {
 func (*ConvertQueue) ProtoMessage() {}
 
 func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2062,7 @@ func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertQueue.ProtoReflect.Descriptor instead.
 func (*ConvertQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ConvertQueue) GetId() uint64 {
@@ -2051,7 +2128,7 @@ type ReturnQueue struct {
 
 func (x *ReturnQueue) Reset() {
 	*x = ReturnQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2140,7 @@ func (x *ReturnQueue) String() string {
 func (*ReturnQueue) ProtoMessage() {}
 
 func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2153,7 @@ func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnQueue.ProtoReflect.Descriptor instead.
 func (*ReturnQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReturnQueue) GetId() uint64 {
@@ -2129,7 +2206,7 @@ type RegroupQueue struct {
 
 func (x *RegroupQueue) Reset() {
 	*x = RegroupQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2218,7 @@ func (x *RegroupQueue) String() string {
 func (*RegroupQueue) ProtoMessage() {}
 
 func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2231,7 @@ func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegroupQueue.ProtoReflect.Descriptor instead.
 func (*RegroupQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RegroupQueue) GetId() uint64 {
@@ -2203,7 +2280,7 @@ type KeepExchanges struct {
 
 func (x *KeepExchanges) Reset() {
 	*x = KeepExchanges{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2292,7 @@ func (x *KeepExchanges) String() string {
 func (*KeepExchanges) ProtoMessage() {}
 
 func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2305,7 @@ func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepExchanges.ProtoReflect.Descriptor instead.
 func (*KeepExchanges) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KeepExchanges) GetNode() string {
@@ -2248,7 +2325,7 @@ type SettlePolicies struct {
 
 func (x *SettlePolicies) Reset() {
 	*x = SettlePolicies{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2337,7 @@ func (x *SettlePolicies) String() string {
 func (*SettlePolicies) ProtoMessage() {}
 
 func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2350,7 @@ func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePolicies.ProtoReflect.Descriptor instead.
 func (*SettlePolicies) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SettlePolicies) GetVhost() []byte {
@@ -2303,7 +2380,7 @@ type ChangeReplicaGroup struct {
 
 func (x *ChangeReplicaGroup) Reset() {
 	*x = ChangeReplicaGroup{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2392,7 @@ func (x *ChangeReplicaGroup) String() string {
 func (*ChangeReplicaGroup) ProtoMessage() {}
 
 func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2405,7 @@ func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicaGroup.ProtoReflect.Descriptor instead.
 func (*ChangeReplicaGroup) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangeReplicaGroup) GetId() uint64 {
@@ -2375,7 +2452,7 @@ type EnsureClusterID struct {
 
 func (x *EnsureClusterID) Reset() {
 	*x = EnsureClusterID{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[26]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2464,7 @@ func (x *EnsureClusterID) String() string {
 func (*EnsureClusterID) ProtoMessage() {}
 
 func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[26]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2477,7 @@ func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureClusterID.ProtoReflect.Descriptor instead.
 func (*EnsureClusterID) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *EnsureClusterID) GetId() string {
@@ -2417,7 +2494,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\x1a\x1cproto/meta/v1/snapshot.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xad\x19\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xef\x19\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2477,9 +2554,15 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\rset_behaviour\x18P \x01(\v2\x1d.brokerd.meta.v1.SetBehaviourH\x00R\fsetBehaviour\x12A\n" +
 	"\x0eupdate_pairing\x18Q \x01(\v2\x18.brokerd.meta.v1.PairingH\x00R\rupdatePairing\x12A\n" +
 	"\fwhile_paired\x18R \x01(\v2\x1c.brokerd.meta.v1.WhilePairedH\x00R\vwhilePaired\x12G\n" +
-	"\x0eset_managed_by\x18I \x01(\v2\x1f.brokerd.meta.v1.SnapshotRecordH\x00R\fsetManagedBy\x12\x14\n" +
+	"\x0eset_managed_by\x18I \x01(\v2\x1f.brokerd.meta.v1.SnapshotRecordH\x00R\fsetManagedBy\x12@\n" +
+	"\vtransaction\x184 \x01(\v2\x1c.brokerd.meta.v1.TransactionH\x00R\vtransaction\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
-	"\x04kind\"]\n" +
+	"\x04kind\"o\n" +
+	"\vTransaction\x12\x1a\n" +
+	"\bcommands\x18\x01 \x01(\fR\bcommands\x12\x1b\n" +
+	"\x06effect\x18\x02 \x01(\x06H\x00R\x06effect\x88\x01\x01\x12\x1c\n" +
+	"\tcreations\x18\x03 \x01(\bR\tcreationsB\t\n" +
+	"\a_effect\"]\n" +
 	"\vWhilePaired\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x122\n" +
 	"\acommand\x18\x02 \x01(\v2\x18.brokerd.meta.v1.CommandR\acommand\">\n" +
@@ -2607,111 +2690,113 @@ func file_proto_meta_v1_command_proto_rawDescGZIP() []byte {
 	return file_proto_meta_v1_command_proto_rawDescData
 }
 
-var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*Batch)(nil),                // 0: brokerd.meta.v1.Batch
 	(*Command)(nil),              // 1: brokerd.meta.v1.Command
-	(*WhilePaired)(nil),          // 2: brokerd.meta.v1.WhilePaired
-	(*SetBehaviour)(nil),         // 3: brokerd.meta.v1.SetBehaviour
-	(*PinQueues)(nil),            // 4: brokerd.meta.v1.PinQueues
-	(*Initialize)(nil),           // 5: brokerd.meta.v1.Initialize
-	(*DeleteVHost)(nil),          // 6: brokerd.meta.v1.DeleteVHost
-	(*DeleteUser)(nil),           // 7: brokerd.meta.v1.DeleteUser
-	(*ClearPermission)(nil),      // 8: brokerd.meta.v1.ClearPermission
-	(*ClearTopicPermission)(nil), // 9: brokerd.meta.v1.ClearTopicPermission
-	(*DeleteExchange)(nil),       // 10: brokerd.meta.v1.DeleteExchange
-	(*DeleteQueue)(nil),          // 11: brokerd.meta.v1.DeleteQueue
-	(*DeletePolicy)(nil),         // 12: brokerd.meta.v1.DeletePolicy
-	(*DeleteParameter)(nil),      // 13: brokerd.meta.v1.DeleteParameter
-	(*AssignJobs)(nil),           // 14: brokerd.meta.v1.AssignJobs
-	(*StartNode)(nil),            // 15: brokerd.meta.v1.StartNode
-	(*EndOwner)(nil),             // 16: brokerd.meta.v1.EndOwner
-	(*SetDraining)(nil),          // 17: brokerd.meta.v1.SetDraining
-	(*RemoveNode)(nil),           // 18: brokerd.meta.v1.RemoveNode
-	(*MoveQueue)(nil),            // 19: brokerd.meta.v1.MoveQueue
-	(*ConvertQueue)(nil),         // 20: brokerd.meta.v1.ConvertQueue
-	(*ReturnQueue)(nil),          // 21: brokerd.meta.v1.ReturnQueue
-	(*RegroupQueue)(nil),         // 22: brokerd.meta.v1.RegroupQueue
-	(*KeepExchanges)(nil),        // 23: brokerd.meta.v1.KeepExchanges
-	(*SettlePolicies)(nil),       // 24: brokerd.meta.v1.SettlePolicies
-	(*ChangeReplicaGroup)(nil),   // 25: brokerd.meta.v1.ChangeReplicaGroup
-	(*EnsureClusterID)(nil),      // 26: brokerd.meta.v1.EnsureClusterID
-	(*VHost)(nil),                // 27: brokerd.meta.v1.VHost
-	(*User)(nil),                 // 28: brokerd.meta.v1.User
-	(*Permission)(nil),           // 29: brokerd.meta.v1.Permission
-	(*TopicPermission)(nil),      // 30: brokerd.meta.v1.TopicPermission
-	(*Exchange)(nil),             // 31: brokerd.meta.v1.Exchange
-	(*Queue)(nil),                // 32: brokerd.meta.v1.Queue
-	(*Binding)(nil),              // 33: brokerd.meta.v1.Binding
-	(*Policy)(nil),               // 34: brokerd.meta.v1.Policy
-	(*Parameter)(nil),            // 35: brokerd.meta.v1.Parameter
-	(*Node)(nil),                 // 36: brokerd.meta.v1.Node
-	(*ReplicaGroup)(nil),         // 37: brokerd.meta.v1.ReplicaGroup
-	(*Migration)(nil),            // 38: brokerd.meta.v1.Migration
-	(*Pairing)(nil),              // 39: brokerd.meta.v1.Pairing
-	(*SnapshotRecord)(nil),       // 40: brokerd.meta.v1.SnapshotRecord
-	(*Assignment)(nil),           // 41: brokerd.meta.v1.Assignment
-	(*Owner)(nil),                // 42: brokerd.meta.v1.Owner
+	(*Transaction)(nil),          // 2: brokerd.meta.v1.Transaction
+	(*WhilePaired)(nil),          // 3: brokerd.meta.v1.WhilePaired
+	(*SetBehaviour)(nil),         // 4: brokerd.meta.v1.SetBehaviour
+	(*PinQueues)(nil),            // 5: brokerd.meta.v1.PinQueues
+	(*Initialize)(nil),           // 6: brokerd.meta.v1.Initialize
+	(*DeleteVHost)(nil),          // 7: brokerd.meta.v1.DeleteVHost
+	(*DeleteUser)(nil),           // 8: brokerd.meta.v1.DeleteUser
+	(*ClearPermission)(nil),      // 9: brokerd.meta.v1.ClearPermission
+	(*ClearTopicPermission)(nil), // 10: brokerd.meta.v1.ClearTopicPermission
+	(*DeleteExchange)(nil),       // 11: brokerd.meta.v1.DeleteExchange
+	(*DeleteQueue)(nil),          // 12: brokerd.meta.v1.DeleteQueue
+	(*DeletePolicy)(nil),         // 13: brokerd.meta.v1.DeletePolicy
+	(*DeleteParameter)(nil),      // 14: brokerd.meta.v1.DeleteParameter
+	(*AssignJobs)(nil),           // 15: brokerd.meta.v1.AssignJobs
+	(*StartNode)(nil),            // 16: brokerd.meta.v1.StartNode
+	(*EndOwner)(nil),             // 17: brokerd.meta.v1.EndOwner
+	(*SetDraining)(nil),          // 18: brokerd.meta.v1.SetDraining
+	(*RemoveNode)(nil),           // 19: brokerd.meta.v1.RemoveNode
+	(*MoveQueue)(nil),            // 20: brokerd.meta.v1.MoveQueue
+	(*ConvertQueue)(nil),         // 21: brokerd.meta.v1.ConvertQueue
+	(*ReturnQueue)(nil),          // 22: brokerd.meta.v1.ReturnQueue
+	(*RegroupQueue)(nil),         // 23: brokerd.meta.v1.RegroupQueue
+	(*KeepExchanges)(nil),        // 24: brokerd.meta.v1.KeepExchanges
+	(*SettlePolicies)(nil),       // 25: brokerd.meta.v1.SettlePolicies
+	(*ChangeReplicaGroup)(nil),   // 26: brokerd.meta.v1.ChangeReplicaGroup
+	(*EnsureClusterID)(nil),      // 27: brokerd.meta.v1.EnsureClusterID
+	(*VHost)(nil),                // 28: brokerd.meta.v1.VHost
+	(*User)(nil),                 // 29: brokerd.meta.v1.User
+	(*Permission)(nil),           // 30: brokerd.meta.v1.Permission
+	(*TopicPermission)(nil),      // 31: brokerd.meta.v1.TopicPermission
+	(*Exchange)(nil),             // 32: brokerd.meta.v1.Exchange
+	(*Queue)(nil),                // 33: brokerd.meta.v1.Queue
+	(*Binding)(nil),              // 34: brokerd.meta.v1.Binding
+	(*Policy)(nil),               // 35: brokerd.meta.v1.Policy
+	(*Parameter)(nil),            // 36: brokerd.meta.v1.Parameter
+	(*Node)(nil),                 // 37: brokerd.meta.v1.Node
+	(*ReplicaGroup)(nil),         // 38: brokerd.meta.v1.ReplicaGroup
+	(*Migration)(nil),            // 39: brokerd.meta.v1.Migration
+	(*Pairing)(nil),              // 40: brokerd.meta.v1.Pairing
+	(*SnapshotRecord)(nil),       // 41: brokerd.meta.v1.SnapshotRecord
+	(*Assignment)(nil),           // 42: brokerd.meta.v1.Assignment
+	(*Owner)(nil),                // 43: brokerd.meta.v1.Owner
 }
 var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.Batch.commands:type_name -> brokerd.meta.v1.Command
-	5,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
-	27, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
-	6,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
-	28, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
-	7,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
-	29, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
-	8,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
-	30, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
-	9,  // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
-	31, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
-	10, // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
-	32, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
-	11, // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
-	33, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
-	33, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
-	34, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
-	12, // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
-	35, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
-	13, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
-	15, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
-	16, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
-	36, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
-	17, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
-	18, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
-	19, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
-	26, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
-	24, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
-	37, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	25, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
-	20, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
-	21, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
-	23, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
-	22, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
-	37, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	14, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
-	35, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
-	38, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
-	32, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
-	31, // 39: brokerd.meta.v1.Command.set_exchange_arguments:type_name -> brokerd.meta.v1.Exchange
-	36, // 40: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
-	4,  // 41: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
-	32, // 42: brokerd.meta.v1.Command.pause_queue:type_name -> brokerd.meta.v1.Queue
-	3,  // 43: brokerd.meta.v1.Command.set_behaviour:type_name -> brokerd.meta.v1.SetBehaviour
-	39, // 44: brokerd.meta.v1.Command.update_pairing:type_name -> brokerd.meta.v1.Pairing
-	2,  // 45: brokerd.meta.v1.Command.while_paired:type_name -> brokerd.meta.v1.WhilePaired
-	40, // 46: brokerd.meta.v1.Command.set_managed_by:type_name -> brokerd.meta.v1.SnapshotRecord
-	1,  // 47: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
-	27, // 48: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	28, // 49: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	29, // 50: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	41, // 51: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	42, // 52: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	6,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
+	28, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
+	7,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
+	29, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
+	8,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
+	30, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
+	9,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
+	31, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
+	10, // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
+	32, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
+	11, // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
+	33, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
+	12, // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
+	34, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
+	34, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
+	35, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
+	13, // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
+	36, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
+	14, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
+	16, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
+	17, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
+	37, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
+	18, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
+	19, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
+	20, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
+	27, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
+	25, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
+	38, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	26, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
+	21, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
+	22, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
+	24, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
+	23, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
+	38, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	15, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
+	36, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
+	39, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
+	33, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
+	32, // 39: brokerd.meta.v1.Command.set_exchange_arguments:type_name -> brokerd.meta.v1.Exchange
+	37, // 40: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
+	5,  // 41: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
+	33, // 42: brokerd.meta.v1.Command.pause_queue:type_name -> brokerd.meta.v1.Queue
+	4,  // 43: brokerd.meta.v1.Command.set_behaviour:type_name -> brokerd.meta.v1.SetBehaviour
+	40, // 44: brokerd.meta.v1.Command.update_pairing:type_name -> brokerd.meta.v1.Pairing
+	3,  // 45: brokerd.meta.v1.Command.while_paired:type_name -> brokerd.meta.v1.WhilePaired
+	41, // 46: brokerd.meta.v1.Command.set_managed_by:type_name -> brokerd.meta.v1.SnapshotRecord
+	2,  // 47: brokerd.meta.v1.Command.transaction:type_name -> brokerd.meta.v1.Transaction
+	1,  // 48: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
+	28, // 49: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	29, // 50: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	30, // 51: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	42, // 52: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	43, // 53: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2769,15 +2854,17 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_UpdatePairing)(nil),
 		(*Command_WhilePaired)(nil),
 		(*Command_SetManagedBy)(nil),
+		(*Command_Transaction)(nil),
 	}
-	file_proto_meta_v1_command_proto_msgTypes[4].OneofWrappers = []any{}
+	file_proto_meta_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
+	file_proto_meta_v1_command_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_command_proto_rawDesc), len(file_proto_meta_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

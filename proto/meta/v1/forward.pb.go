@@ -52,6 +52,7 @@ const (
 	ForwardError_CODE_NO_REPLICA_GROUP      ForwardError_Code = 22
 	ForwardError_CODE_REPLICA_GROUP_CHANGED ForwardError_Code = 23
 	ForwardError_CODE_NO_OBJECT             ForwardError_Code = 40
+	ForwardError_CODE_CHANGED               ForwardError_Code = 50
 )
 
 // Enum value maps for ForwardError_Code.
@@ -83,6 +84,7 @@ var (
 		22: "CODE_NO_REPLICA_GROUP",
 		23: "CODE_REPLICA_GROUP_CHANGED",
 		40: "CODE_NO_OBJECT",
+		50: "CODE_CHANGED",
 	}
 	ForwardError_Code_value = map[string]int32{
 		"CODE_UNKNOWN":               0,
@@ -111,6 +113,7 @@ var (
 		"CODE_NO_REPLICA_GROUP":      22,
 		"CODE_REPLICA_GROUP_CHANGED": 23,
 		"CODE_NO_OBJECT":             40,
+		"CODE_CHANGED":               50,
 	}
 )
 
@@ -784,14 +787,14 @@ const file_proto_meta_v1_forward_proto_rawDesc = "" +
 	"\bexchange\x18\x06 \x01(\v2\x19.brokerd.meta.v1.ExchangeR\bexchange\x12,\n" +
 	"\x05queue\x18\a \x01(\v2\x16.brokerd.meta.v1.QueueR\x05queue\x12\x16\n" +
 	"\x06elided\x18\b \x01(\bR\x06elided\x123\n" +
-	"\x05group\x18\t \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupR\x05group\"\x81\x06\n" +
+	"\x05group\x18\t \x01(\v2\x1d.brokerd.meta.v1.ReplicaGroupR\x05group\"\x93\x06\n" +
 	"\fForwardError\x126\n" +
 	"\x04code\x18\x01 \x01(\x0e2\".brokerd.meta.v1.ForwardError.CodeR\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
 	"\x05named\x18\x03 \x01(\bR\x05named\x12\x14\n" +
 	"\x05vhost\x18\x04 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\fR\x04name\x12\x14\n" +
-	"\x05count\x18\x06 \x01(\x04R\x05count\"\xce\x04\n" +
+	"\x05count\x18\x06 \x01(\x04R\x05count\"\xe0\x04\n" +
 	"\x04Code\x12\x10\n" +
 	"\fCODE_UNKNOWN\x10\x00\x12\x13\n" +
 	"\x0fCODE_NOT_LEADER\x10\x01\x12\x18\n" +
@@ -819,7 +822,8 @@ const file_proto_meta_v1_forward_proto_rawDesc = "" +
 	"\x16CODE_ARGUMENTS_CHANGED\x10\x1e\x12\x19\n" +
 	"\x15CODE_NO_REPLICA_GROUP\x10\x16\x12\x1e\n" +
 	"\x1aCODE_REPLICA_GROUP_CHANGED\x10\x17\x12\x12\n" +
-	"\x0eCODE_NO_OBJECT\x10(B1Z/github.com/brokerd/brokerd/proto/meta/v1;metav1b\x06proto3"
+	"\x0eCODE_NO_OBJECT\x10(\x12\x10\n" +
+	"\fCODE_CHANGED\x102B1Z/github.com/brokerd/brokerd/proto/meta/v1;metav1b\x06proto3"
 
 var (
 	file_proto_meta_v1_forward_proto_rawDescOnce sync.Once
