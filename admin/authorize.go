@@ -283,7 +283,7 @@ const maxDescribed = 256 << 10
 // hidden fields are not logged: secrets, message and file contents, and settings, which may hold
 // secrets. The node itself logs the settings that it changes.
 var hidden = map[protoreflect.Name]bool{"secret": true, "password": true, "body": true, "definitions": true, "properties": true, "settings": true,
-	"blocks": true, "keys": true, "migration": true, "set_headers": true, "url": true, "ca": true}
+	"blocks": true, "keys": true, "migration": true, "set_headers": true, "url": true, "ca": true, "files": true}
 
 // describe formats a request for the log.
 func describe(request any, failed bool) string {

@@ -33,6 +33,7 @@ func TestDescribe(t *testing.T) {
 	for _, r := range []proto.Message{
 		&adminv1.AdjustNodeRequest{Node: "node1", Settings: map[string]string{"cluster.secret": "hush"}},
 		&adminv1.SetPasswordRequest{Name: "node1", Secret: &adminv1.Secret{Secret: &adminv1.Secret_Password{Password: "hush"}}},
+		&adminv1.ApplyDefinitionsRequest{Vhost: "node1", Files: []*adminv1.DefinitionFile{{Name: "hush", Content: []byte("password: x")}}},
 	} {
 		if got := describe(r, false); !strings.Contains(got, "node1") || strings.Contains(got, "hush") {
 			t.Errorf("%T is described as %s", r, got)

@@ -45,18 +45,30 @@ func (svc *definitionService) ExportDefinitions(_ context.Context, r *adminv1.Ex
 	return &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil), Warnings: warnings, ForRabbitmq: r.GetForRabbitmq()}, nil
 }
 
-// plan parses a file and compares it with the cluster. skip leaves out invalid entries.
-func (svc *definitionService) plan(ctx context.Context, data []byte, file, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
-	file = cmp.Or(file, "definitions")
-	parse := definitions.Parse
-	if skip {
-		parse = definitions.ParseValid
+// definitionsRequest is a request that carries one file in the older fields, or several.
+type definitionsRequest interface {
+	GetDefinitions() []byte
+	GetFile() string
+	GetFiles() []*adminv1.DefinitionFile
+}
+
+func filesOf(r definitionsRequest) (files []definitions.File) {
+	if len(r.GetDefinitions()) > 0 || len(r.GetFiles()) == 0 {
+		files = append(files, definitions.File{Name: cmp.Or(r.GetFile(), "definitions"), Data: r.GetDefinitions()})
 	}
+	for _, f := range r.GetFiles() {
+		files = append(files, definitions.File{Name: cmp.Or(f.GetName(), "definitions"), Data: f.GetContent()})
+	}
+	return files
+}
+
+// plan parses files and compares them with the cluster. skip leaves out invalid entries.
+func (svc *definitionService) plan(ctx context.Context, files []definitions.File, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
 	s := svc.broker.State()
 	ctx = definitions.For(ctx, svc.broker)
-	d, err := parse(ctx, data, file)
+	d, err := definitions.ParseFiles(ctx, files, skip)
 	if err != nil {
-		return nil, nil, definitions.AllMistakes(ctx, s, data, file, vhost, err)
+		return nil, nil, definitions.AllMistakes(ctx, s, files, vhost, err)
 	}
 	if vhost != "" {
 		if s.VHost(vhost) == nil {
@@ -128,7 +140,7 @@ func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1
 }
 
 func (svc *definitionService) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsRequest) (*adminv1.DiffDefinitionsResponse, error) {
-	p, d, err := svc.plan(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false)
+	p, d, err := svc.plan(ctx, filesOf(r), r.GetVhost(), false)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -138,8 +150,8 @@ func (svc *definitionService) DiffDefinitions(ctx context.Context, r *adminv1.Di
 	return &adminv1.DiffDefinitionsResponse{Plan: out}, toStatus(err)
 }
 
-func (svc *definitionService) apply(ctx context.Context, data []byte, file, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
-	p, d, err := svc.plan(ctx, data, file, vhost, skip)
+func (svc *definitionService) apply(ctx context.Context, files []definitions.File, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
+	p, d, err := svc.plan(ctx, files, vhost, skip)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -182,12 +194,12 @@ func (svc *definitionService) ImportDefinitions(ctx context.Context, r *adminv1.
 	if restores || r.GetHoldBackLinks() {
 		ctx = cluster.HoldBack(ctx)
 	}
-	p, err := svc.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
+	p, err := svc.apply(ctx, filesOf(r), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
 	return &adminv1.ImportDefinitionsResponse{Plan: p}, err
 }
 
 func (svc *definitionService) ApplyDefinitions(ctx context.Context, r *adminv1.ApplyDefinitionsRequest) (*adminv1.ApplyDefinitionsResponse, error) {
-	p, err := svc.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false,
+	p, err := svc.apply(ctx, filesOf(r), r.GetVhost(), false,
 		definitions.ApplyOptions{Prune: r.GetPrune(), DryRun: r.GetDryRun()})
 	return &adminv1.ApplyDefinitionsResponse{Plan: p}, err
 }

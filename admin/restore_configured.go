@@ -100,7 +100,7 @@ func (svc *definitionService) dropOutdatedQueues(ctx context.Context, r *adminv1
 	if restore.Configured == 0 || restore.Source == uncheckedSource {
 		return nil
 	}
-	p, _, err := svc.plan(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid())
+	p, _, err := svc.plan(ctx, filesOf(r), r.GetVhost(), r.GetSkipInvalid())
 	if err != nil {
 		return err
 	}

@@ -212,7 +212,7 @@ func TestLoad(t *testing.T) {
 		}
 		return path
 	}
-	if _, err := Load(t.Context(), b, dir); err == nil || err.Error() != dir+": the directory has no file that ends in .json" {
+	if _, err := Load(t.Context(), b, dir); err == nil || err.Error() != dir+": the directory has no file that ends in .json, .yaml or .yml" {
 		t.Errorf("empty directory: %v", err)
 	}
 	missing := filepath.Join(dir, "none.json")

@@ -15,7 +15,8 @@ type Definitions struct {
 	// Skipped says what [ParseValid] and [Fit] have left out, and why.
 	Skipped []*Problem
 
-	items map[Kind][]item
+	items  map[Kind][]item
+	routes []route // see CheckRoutes
 	// refused lists the invalid items that were left out.
 	refused []refused
 	// sections are the kinds present in the file, even if empty. Only these are pruned.
@@ -44,8 +45,14 @@ func (d *Definitions) In(vhost string) (*Definitions, error) {
 		return nil, fmt.Errorf("these are definitions of a whole cluster; they cannot go into the vhost %s alone: import them without a vhost, "+
 			"or export that vhost by itself", quote(vhost))
 	}
-	next := *d
+	next := d.moved(vhost)
 	next.VHost, next.detached = vhost, false
+	return next, nil
+}
+
+// moved returns a copy of d in which everything names another vhost.
+func (d *Definitions) moved(vhost string) *Definitions {
+	next := *d
 	next.items = make(map[Kind][]item, len(d.items))
 	for k, items := range d.items {
 		moved := make([]item, len(items))
@@ -58,7 +65,11 @@ func (d *Definitions) In(vhost string) (*Definitions, error) {
 	for i := range next.refused {
 		next.refused[i].vhost = vhost
 	}
-	return &next, nil
+	next.routes = slices.Clone(d.routes)
+	for i := range next.routes {
+		next.routes[i].vhost = vhost
+	}
+	return &next
 }
 
 // inVHost returns a copy of an item in another vhost.
@@ -170,8 +181,7 @@ func (d *Definitions) appendSection(b []byte, k Kind) []byte {
 
 // merge adds the definitions of another file. What both define must be the same.
 func (d *Definitions) merge(other *Definitions) {
-	d.Warnings = append(d.Warnings, other.Warnings...)
-	d.Skipped = append(d.Skipped, other.Skipped...)
+	d.routes = append(d.routes, other.routes...)
 	for k, items := range other.items {
 		d.items[k] = append(d.items[k], items...)
 	}

@@ -25,7 +25,7 @@ type Loaded struct {
 	Report      *Report
 }
 
-// Load imports a file, or all *.json files in a directory, unless the cluster has [Seen] the same
+// Load imports a file, or the files in a directory, unless the cluster has [Seen] the same
 // content. For an invalid path or content it returns [Errors] and changes nothing.
 func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) {
 	files, err := read(path)
@@ -37,9 +37,9 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 		return &Loaded{Skipped: true, Report: reload(ctx, b, files)}, renewOwn(ctx, b, digest)
 	}
 	ctx = For(ctx, b)
-	d, err := parseAll(ctx, files, Parse)
+	d, err := parseAll(ctx, files, false)
 	if err != nil {
-		if valid, broken := parseAll(ctx, files, ParseValid); broken == nil {
+		if valid, broken := parseAll(ctx, files, true); broken == nil {
 			err = allMistakes(b.State(), valid)
 		}
 		return nil, err
@@ -47,6 +47,7 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	if d.detached {
 		return nil, errDetached(path)
 	}
+	d.Warnings = append(d.Warnings, unreadYAML(path, files)...)
 	plan, err := Diff(b.State(), d)
 	if err != nil {
 		return nil, err
@@ -78,7 +79,7 @@ func Declared(ctx context.Context, path string) (func(meta.Entity) bool, error) 
 	if err != nil {
 		return nil, err
 	}
-	d, err := parseAll(ctx, files, ParseValid)
+	d, err := parseAll(ctx, files, true)
 	if err != nil {
 		return nil, err
 	}
@@ -107,13 +108,13 @@ func Declared(ctx context.Context, path string) (func(meta.Entity) bool, error) 
 // a certificate, but none that is marked as disabled or as a tenant's. Load reports a file's mistakes.
 func LinksWithCertificates(path string) (values [][]byte) {
 	files, _ := read(path)
-	mayHave := func(f file) bool { // a NUL means UTF-16
-		return bytes.Contains(f.data, []byte("certfile")) || bytes.IndexByte(f.data, 0) >= 0
+	mayHave := func(f File) bool { // a NUL means UTF-16
+		return bytes.Contains(f.Data, []byte("certfile")) || bytes.IndexByte(f.Data, 0) >= 0
 	}
 	if !slices.ContainsFunc(files, mayHave) {
 		return nil // a large file is not parsed twice at each start
 	}
-	d, err := parseAll(context.Background(), files, ParseValid)
+	d, err := parseAll(context.Background(), files, true)
 	if err != nil {
 		return nil
 	}
@@ -129,7 +130,7 @@ func LinksWithCertificates(path string) (values [][]byte) {
 // DefinesNothing reports whether a file is valid but has no objects, like an error message in JSON.
 func DefinesNothing(ctx context.Context, path string) bool {
 	files, unread := read(path)
-	d, err := parseAll(ctx, files, Parse)
+	d, err := parseAll(ctx, files, false)
 	if unread != nil || err != nil {
 		return false
 	}
@@ -141,13 +142,9 @@ func DefinesNothing(ctx context.Context, path string) bool {
 	return true
 }
 
-type file struct {
-	name string
-	data []byte
-}
-
-// read returns a file, or those in a directory, sorted by name.
-func read(path string) ([]file, error) {
+// read returns a file, or those in a directory, sorted by name. Of a directory with *.json files it
+// takes only these, because nodes have always ignored whatever else is there.
+func read(path string) ([]File, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, plainError(err)
@@ -157,11 +154,15 @@ func read(path string) ([]file, error) {
 		if names, err = folder.Match(path, "*.json"); err != nil {
 			return nil, plainError(err)
 		}
-		if len(names) == 0 {
-			return nil, errors.New("the directory has no file that ends in .json")
-		}
 	}
-	var files []file
+	if len(names) == 0 {
+		files, err := ReadDirectory(path, maxFile)
+		if err == nil && len(files) == 0 {
+			err = errors.New("the directory has no file that ends in .json, .yaml or .yml")
+		}
+		return files, err
+	}
+	var files []File
 	total := int64(0)
 	for _, name := range names {
 		info, err := os.Stat(name)
@@ -175,9 +176,20 @@ func read(path string) ([]file, error) {
 		if err != nil {
 			return nil, plainError(err)
 		}
-		files = append(files, file{name, data})
+		files = append(files, File{name, data})
 	}
 	return files, nil
+}
+
+// unreadYAML warns of the YAML files in a directory that read has passed over.
+func unreadYAML(path string, files []File) (warnings []*Problem) {
+	names, _ := folder.Match(path, "*") // none if path is a file
+	for _, name := range names {
+		if hasEnding(name, yamlEndings...) && !slices.ContainsFunc(files, func(f File) bool { return f.Name == name }) {
+			warnings = append(warnings, &Problem{Position: Position{File: name}, Text: "not loaded: it is hidden, or the directory has *.json files"})
+		}
+	}
+	return warnings
 }
 
 // plainError drops the path from an error, because the Problem already shows it.
@@ -190,38 +202,18 @@ func plainError(err error) error {
 }
 
 // digestOf hashes the contents of files, but not their names.
-func digestOf(files []file) string {
+func digestOf(files []File) string {
 	h := sha256.New()
 	for _, f := range files {
-		sum := sha256.Sum256(f.data)
+		sum := sha256.Sum256(f.Data)
 		h.Write(sum[:])
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-func parseAll(ctx context.Context, files []file, parse func(context.Context, []byte, string) (*Definitions, error)) (*Definitions, error) {
-	all := newDefinitions()
-	var wrong problems
-	for i, f := range files {
-		d, err := parse(ctx, f.data, f.name)
-		var errs Errors
-		switch {
-		case errors.As(err, &errs):
-			wrong.add(errs...)
-		case err != nil:
-			return nil, err
-		case d.detached && len(files) > 1:
-			wrong.add(errDetached(f.name)...)
-		case i == 0:
-			all = d
-		default:
-			all.merge(d)
-		}
-	}
-	if len(wrong.list) == 0 {
-		all.unique(&wrong)
-	}
-	return all, wrong.err()
+// parseAll parses the files of a node's configuration.
+func parseAll(ctx context.Context, files []File, skipInvalid bool) (*Definitions, error) {
+	return reading{skip: skipInvalid, isYAML: File.isNamedYAML}.parse(ctx, files)
 }
 
 // User returns the tags of a user; ok is false if d does not define it.
@@ -251,7 +243,7 @@ func Check(path string, likeRabbitMQ bool) error {
 		return Errors{{Position: Position{File: path}, Text: err.Error()}}
 	}
 	ctx := context.WithValue(context.Background(), targetKey{}, target{likeRabbitMQ: likeRabbitMQ})
-	d, err := parseAll(ctx, files, Parse)
+	d, err := parseAll(ctx, files, false)
 	if err == nil && d.detached {
 		err = errDetached(path)
 	}

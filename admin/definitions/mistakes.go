@@ -19,10 +19,10 @@ func (r refused) id() string {
 	return r.name
 }
 
-// AllMistakes extends err, which is from [Parse], with the problems that [Diff] finds in the rest
-// of the file, so that all can be fixed at once. vhost is the target of a single-vhost file.
-func AllMistakes(ctx context.Context, s *meta.State, data []byte, file, vhost string, err error) error {
-	d, broken := ParseValid(ctx, data, file)
+// AllMistakes extends err, which is from [ParseFiles], with the problems that [Diff] finds in the
+// rest of the files, so that all can be fixed at once. vhost is the target of single-vhost files.
+func AllMistakes(ctx context.Context, s *meta.State, files []File, vhost string, err error) error {
+	d, broken := ParseFiles(ctx, files, true)
 	if broken != nil {
 		return err
 	}

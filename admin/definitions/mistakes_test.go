@@ -33,7 +33,7 @@ func TestAllMistakes(t *testing.T) {
 		}
 	}
 	_, err := Parse(t.Context(), []byte(file), "f")
-	want(AllMistakes(t.Context(), b.State(), []byte(file), "f", "", err))
+	want(AllMistakes(t.Context(), b.State(), []File{{"f", []byte(file)}}, "", err))
 	name := filepath.Join(t.TempDir(), "f.json")
 	if err := os.WriteFile(name, []byte(file), 0o600); err != nil {
 		t.Fatal(err)

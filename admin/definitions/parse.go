@@ -1,7 +1,6 @@
 package definitions
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/textfile"
+	"github.com/brokerd/brokerd/internal/spelling"
 )
 
 // maxFile bounds a file in bytes: some million queues or bindings.
@@ -20,19 +19,19 @@ const maxFile = 512 << 20
 // maxMistakes ends the reading of a file. Each mistake costs time and memory, also when not shown.
 const maxMistakes = 100_000
 
-// Parse reads definitions in the format of RabbitMQ 3.8 to 4.x; file names them in messages. It
+// Parse reads definitions in the JSON of RabbitMQ 3.8 to 4.x; file names them in messages. It
 // makes all checks that need no broker, and returns a bounded [Errors], or the error of ctx. data
 // must not change while the definitions or their plans are in use.
 //
 // Unknown fields and reserved names, which RabbitMQ ignores too, cause warnings. So do definitions
 // that have no effect here. With a context from [cluster.Restore], the limits on new input are off.
 func Parse(ctx context.Context, data []byte, file string) (*Definitions, error) {
-	return parse(ctx, data, file, false)
+	return reading{}.parse(ctx, []File{{file, data}})
 }
 
 // ParseValid is like Parse, but lists invalid definitions in Skipped. Syntax errors still fail.
 func ParseValid(ctx context.Context, data []byte, file string) (*Definitions, error) {
-	return parse(ctx, data, file, true)
+	return reading{skip: true}.parse(ctx, []File{{file, data}})
 }
 
 type targetKey struct{}
@@ -72,152 +71,184 @@ func (p *parser) affordable(f *fields, i item, e meta.Entity) bool {
 	return err == nil
 }
 
-func parse(ctx context.Context, data []byte, file string, skip bool) (*Definitions, error) {
-	if len(data) > maxFile {
-		return nil, Errors{{Position: Position{File: file}, Text: fmt.Sprintf("%d bytes, want at most %d", len(data), maxFile)}}
-	}
-	data = textfile.UTF8(data)
-	p := &parser{ctx: ctx, d: newDefinitions(), src: &source{name: file, data: data}, restores: cluster.Restores(ctx)}
-	p.d.restores = p.restores
-	if skip {
-		p.wrong.most = maxSkipped
-	}
-	p.s = &scanner{src: p.src, data: data, most: wire.MaxRequestValues}
-	if p.restores { // a stored value takes at least a byte
-		p.s.most, p.s.deepest = meta.MaxCommandLen, maxStoredNesting
-	}
-	if err := p.file(); err != nil {
-		var problem *Problem
-		if !errors.As(err, &problem) {
-			return nil, err
-		}
-		if skip { // only this problem is fatal
-			return nil, Errors{problem}
-		}
-		p.wrong.add(problem)
-		return nil, p.wrong.err()
-	}
-	p.checkFormat()
-	if skip || len(p.wrong.list) == 0 {
-		p.d.unique(&p.wrong)
-	}
-	p.d.Warnings = p.warnings.all()
-	if skip {
-		p.d.Skipped = p.wrong.all()
-		return p.d, nil
-	}
-	if err := p.wrong.err(); err != nil {
-		return nil, err
-	}
-	return p.d, nil
-}
-
+// parser reads one document.
 type parser struct {
+	reading
 	ctx      context.Context
 	restores bool // see cluster.Restore
 	d        *Definitions
 	src      *source
-	s        *scanner
-	wrong    problems
-	warnings problems
+	// wrong and warnings are those of all documents.
+	wrong, warnings *problems
 
-	format string // rabbitmq_definition_format
+	at     int    // of the first field, for messages about the whole document
+	format string // of formatField
 	own    value  // the file's OfOneVHost fields
 	// without are items that name no vhost; with says that others do.
 	without []item
 	with    bool
 }
 
-// ignored are top-level fields that say where a file comes from.
-var ignored = []string{"rabbit_version", "rabbitmq_version", "product_name", "product_version", "original_cluster_name", "explanation",
-	"original_vhost_name", "vhost", "lavinmq_version"}
+func (s *fileSet) newParser(src *source) *parser {
+	p := &parser{reading: s.reading, ctx: s.ctx, restores: cluster.Restores(s.ctx), d: newDefinitions(), src: src, wrong: &s.wrong, warnings: &s.warnings}
+	p.d.restores = p.restores
+	return p
+}
 
-// file parses the whole file. It returns only fatal errors, such as bad syntax.
+func (p *parser) start() Position { return place{p.src, p.at}.position() }
+
+func (p *parser) mistakes() int { return len(p.wrong.list) + p.wrong.more }
+
+const formatField = "rabbitmq_definition_format"
+
+// ignored are top-level fields that say where a file comes from, or are for editors.
+var ignored = []string{"rabbit_version", "rabbitmq_version", "product_name", "product_version", "original_cluster_name", "explanation",
+	"original_vhost_name", "vhost", "lavinmq_version", "$schema"}
+
+// extensionPrefix begins top-level fields that are ignored too. YAML's anchors can stand there.
+const extensionPrefix = "x-"
+
+// file parses a whole JSON file. It returns only fatal errors, such as bad syntax.
 func (p *parser) file() error {
-	if p.s.peek() != '{' {
-		return p.s.wrong(p.s.pos, "found %s, want an object with definitions, which starts with {", p.s.found())
+	s := &scanner{src: p.src, data: p.src.data, most: wire.MaxRequestValues}
+	if p.restores { // a stored value takes at least a byte
+		s.most, s.deepest = meta.MaxCommandLen, maxStoredNesting
 	}
-	err := p.s.object(func(name string, at int) error {
-		if read := sections[Kind(name)]; read != nil {
-			return p.section(Kind(name), read)
+	if s.peek() != '{' {
+		return s.wrong(s.pos, "found %s, want an object with definitions, which starts with {", s.found())
+	}
+	p.at = s.pos
+	err := s.object(func(name string, at int) error {
+		if sections[Kind(name)] != nil {
+			return p.section(s, Kind(name))
 		}
-		v, err := p.s.value()
+		v, err := s.value()
 		if err != nil {
 			return err
 		}
-		switch {
-		case p.s.full():
-			return p.s.wrong(at, "want at most %d values outside the lists of definitions", wire.MaxValues)
-		case name == "rabbitmq_definition_format":
-			if v.kind != text || v.text != formatCluster && v.text != formatVHost {
-				p.reject(&v, name, "want "+quote(formatCluster)+" or "+quote(formatVHost))
-			}
-			p.format = v.text
-		case slices.Contains(OfOneVHost, name):
-			p.own.members = append(p.own.members, member{name: name, at: at, value: v})
-		case !slices.Contains(ignored, name):
-			p.warn(at, name, "no field of definitions, ignored"+p.nearest(name))
+		if s.full() {
+			return s.wrong(at, "want at most %d values outside the lists of definitions", wire.MaxValues)
 		}
+		p.topField(name, at, v)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if p.s.space(); p.s.pos < len(p.s.data) {
-		return p.s.wrong(p.s.pos, "found %s after the end of the definitions", p.s.found())
+	if s.space(); s.pos < len(s.data) {
+		return s.wrong(s.pos, "found %s after the end of the definitions", s.found())
 	}
 	return nil
 }
 
-// nearest suggests a section whose name was perhaps meant.
-func (p *parser) nearest(name string) string {
-	for _, k := range kinds {
-		if strings.EqualFold(strings.Trim(string(k), "s"), strings.Trim(strings.ReplaceAll(name, "-", "_"), "s")) {
-			return ", did you mean " + string(k) + "?"
+// topField reads a top-level field that is no section.
+func (p *parser) topField(name string, at int, v value) {
+	switch {
+	case name == formatField:
+		if v.kind != text || v.text != formatCluster && v.text != formatVHost {
+			p.reject(&v, name, "want "+quote(formatCluster)+" or "+quote(formatVHost))
 		}
+		p.format = v.text
+	case slices.Contains(OfOneVHost, name):
+		p.own.members = append(p.own.members, member{name: name, at: at, value: v})
+	case !slices.Contains(ignored, name) && !strings.HasPrefix(name, extensionPrefix):
+		p.unknownField(at, name, "no field of definitions", nearest(name, fileShape.names()))
 	}
-	return ""
 }
 
-// section reads a list of items, one at a time.
-func (p *parser) section(k Kind, read func(*parser, *fields)) error {
-	p.d.sections[k] = true
-	if p.s.peek() != '[' {
-		v, err := p.s.value()
+// unknownField reports a field that is not read. meant is the name that was perhaps meant, or "".
+func (p *parser) unknownField(at int, field, what, meant string) {
+	list := p.wrong
+	if !p.strict {
+		list, what = p.warnings, what+", ignored"
+	}
+	if meant != "" {
+		what += ", did you mean " + meant + "?"
+	}
+	list.add(&Problem{Position: place{p.src, at}.position(), Field: field, Text: what})
+}
+
+// nearest returns the known name that is most like name, or "" if none is like it.
+func nearest(name string, known []string) (best string) {
+	if len(name) > maxFieldName {
+		return ""
+	}
+	name = strings.ToLower(name)
+	least := len(name)/3 + 2
+	for _, k := range known {
+		distance := spelling.Distance(name, strings.ToLower(k))
+		if len(name) >= 3 && strings.Contains(k, name) { // such as key for routing_key
+			distance = min(distance, len(name)/3+1)
+		}
+		if distance < least {
+			best, least = k, distance
+		}
+	}
+	return best
+}
+
+// section reads a list of items in JSON, one at a time.
+func (p *parser) section(s *scanner, k Kind) error {
+	p.hasSection(k)
+	if s.peek() != '[' {
+		v, err := s.value()
 		if err == nil {
 			p.reject(&v, string(k), "want a list")
 		}
 		return err
 	}
 	index := 0
-	defer func(outside int) { p.s.values = outside }(p.s.values)
-	return p.s.list(func() error {
-		if p.wrong.more > maxMistakes {
-			return p.s.wrong(p.s.pos, "more than %d mistakes; the rest is not read", maxMistakes)
-		}
-		p.s.values = 0
-		v, err := p.s.value()
-		if err = cmp.Or(p.ctx.Err(), err); err != nil {
+	defer func(outside int) { s.values = outside }(s.values)
+	return s.list(func() error {
+		if err := p.goOn(s.pos); err != nil {
 			return err
 		}
-		f := &fields{p: p, v: &v, section: k, index: index}
+		s.values = 0
+		v, err := s.value()
+		if err != nil {
+			return err
+		}
+		p.item(k, index, &v, s.full())
 		index++
-		if v.kind != object {
-			p.reject(&v, f.path(), "want an object")
-			return nil
-		}
-		before, right := len(p.wrong.list)+p.wrong.more, len(p.d.items[k])
-		if p.s.full() {
-			p.reject(&v, f.path(), fmt.Sprintf("want at most %d values in it", wire.MaxValues))
-		} else {
-			read(p, f)
-			f.unknown()
-		}
-		if len(p.wrong.list)+p.wrong.more > before && len(p.d.items[k]) == right {
-			p.d.refused = append(p.d.refused, refused{k, textOf(&v, "vhost"), textOf(&v, "name")})
-		}
 		return nil
 	})
+}
+
+func (p *parser) hasSection(k Kind) {
+	if k != expectedRoutes {
+		p.d.sections[k] = true
+	}
+}
+
+// goOn returns the reason not to read the item at a place, or nil.
+func (p *parser) goOn(at int) error {
+	if p.wrong.more > maxMistakes {
+		return &Problem{Position: place{p.src, at}.position(), Text: fmt.Sprintf("more than %d mistakes; the rest is not read", maxMistakes)}
+	}
+	return p.ctx.Err()
+}
+
+// item reads an item of a section. partial says that it has too many values to be kept.
+func (p *parser) item(k Kind, index int, v *value, partial bool) {
+	f := &fields{p: p, v: v, section: k, index: index}
+	if v.kind != object {
+		p.reject(v, f.path(), "want an object")
+		return
+	}
+	before, right := p.mistakes(), len(p.d.items[k])
+	if partial {
+		p.reject(v, f.path(), fmt.Sprintf("want at most %d values in it", wire.MaxValues))
+	} else {
+		sections[k](p, f)
+		f.unknown()
+	}
+	if p.mistakes() > before && len(p.d.items[k]) == right {
+		p.refuseItem(k, v)
+	}
+}
+
+func (p *parser) refuseItem(k Kind, v *value) {
+	p.d.refused = append(p.d.refused, refused{k, textOf(v, "vhost"), textOf(v, "name")})
 }
 
 func (p *parser) reject(v *value, field, want string) {
@@ -278,16 +309,29 @@ func (p *parser) homeless(i item, given bool) {
 	}
 }
 
-// checkFormat detects a single-vhost file: it declares that format, or names no vhost.
-func (p *parser) checkFormat() {
-	d := p.d
-	whole := p.format == formatCluster || p.with
-	for _, k := range []Kind{VHosts, Users, Permissions, TopicPermissions, GlobalParameters} {
-		whole = whole || len(d.items[k]) > 0
-	}
+// ofCluster are the kinds that the definitions of one vhost cannot have.
+var ofCluster = []Kind{VHosts, Users, Permissions, TopicPermissions, GlobalParameters}
+
+// ofOneVHost detects a single-vhost document: it declares that format, or names no vhost.
+func (p *parser) ofOneVHost() bool {
 	if p.format == formatVHost {
+		return true
+	}
+	whole := p.format == formatCluster || p.with || slices.ContainsFunc(ofCluster, func(k Kind) bool { return len(p.d.items[k]) > 0 })
+	return !whole && (len(p.without) > 0 || len(p.d.routes) > 0)
+}
+
+// fitsAnywhere reports whether the document can stand beside those of one vhost and of a cluster.
+func (p *parser) fitsAnywhere() bool {
+	return p.format != formatCluster && !p.with && len(p.d.items) == 0
+}
+
+// checkFormat refuses what does not belong into the definitions of one vhost, or of a cluster.
+func (p *parser) checkFormat(oneVHost bool) {
+	d := p.d
+	if oneVHost {
 		d.detached = true
-		for _, k := range []Kind{VHosts, Users, Permissions, TopicPermissions, GlobalParameters} {
+		for _, k := range ofCluster {
 			for _, i := range d.items[k] {
 				p.wrong.add(&Problem{Position: i.where().position(), Field: i.path(), Text: "definitions of one vhost (" + formatVHost + ") cannot have " + string(k)})
 			}
@@ -296,14 +340,20 @@ func (p *parser) checkFormat() {
 		p.ownVHost()
 		return
 	}
-	if len(p.without) > 0 && !whole {
-		d.detached = true
-		p.ownVHost()
-		return
+	if p.strict {
+		for _, m := range p.own.members {
+			p.unknownField(m.at, m.name, "no field of the definitions of a cluster; move it into an item of vhosts", "")
+		}
 	}
+	const missing = "missing; want the name of a vhost, because other definitions in the file are of a whole cluster"
+	d.routes = slices.DeleteFunc(d.routes, func(r route) bool {
+		if r.vhost == "" {
+			p.wrong.add(r.problem(".vhost", "", missing))
+		}
+		return r.vhost == ""
+	})
 	for _, i := range p.without {
-		p.wrong.add(&Problem{Position: i.where().position(), Field: i.path() + ".vhost",
-			Text: "missing; want the name of a vhost, because other definitions in the file are of a whole cluster"})
+		p.wrong.add(&Problem{Position: i.where().position(), Field: i.path() + ".vhost", Text: missing})
 		d.items[i.kind()] = slices.DeleteFunc(d.items[i.kind()], func(other item) bool { return other == i })
 	}
 }
@@ -409,19 +459,21 @@ func (f *fields) tags(v *value, name string) (tags []string) {
 	return tags
 }
 
-// arguments returns an encoded field table; missing, null and [] are an empty one.
-func (f *fields) arguments() []byte {
-	v := f.take("arguments")
+func (f *fields) arguments() []byte { return f.table("arguments") }
+
+// table returns an encoded field table; missing, null and [] are an empty one.
+func (f *fields) table(name string) []byte {
+	v := f.take(name)
 	if v == nil || v.kind == null || v.kind == array && len(v.items) == 0 {
 		return nil
 	}
 	if v.kind != object {
-		f.reject(v, "arguments", "want an object")
+		f.reject(v, name, "want an object")
 		return nil
 	}
 	t, wrong := tableOf(v)
 	if wrong != nil {
-		f.refuse(wrong.value, "arguments"+wrong.path, wrong.want)
+		f.refuse(wrong.value, name+wrong.path, wrong.want)
 		return nil
 	}
 	content := t.Encode()
@@ -430,7 +482,7 @@ func (f *fields) arguments() []byte {
 		return t.Encode()
 	}
 	if len(content) > maxArguments {
-		f.refuse(v, "arguments", fmt.Sprintf("%d bytes when encoded, want at most %d", len(content), maxArguments))
+		f.refuse(v, name, fmt.Sprintf("%d bytes when encoded, want at most %d", len(content), maxArguments))
 		return nil
 	}
 	return content
@@ -458,11 +510,22 @@ func (f *fields) vhost() (name string, given bool) {
 	return name, given
 }
 
-// unknown warns about members that were not read, and would be lost silently.
+// unknown reports members that were not read, and would be lost silently.
 func (f *fields) unknown() {
+	if slices.ContainsFunc(f.v.members, func(m member) bool { return !slices.Contains(f.known, m.name) }) {
+		f.unread("no field of " + string(f.section) + " here")
+	}
+}
+
+func (f *fields) unread(what string) {
 	for i := range f.v.members {
-		if m := &f.v.members[i]; !slices.Contains(f.known, m.name) {
-			f.p.warn(m.at, f.path()+"."+m.name, "no field of "+string(f.section)+" here, ignored")
+		m := &f.v.members[i]
+		switch {
+		case slices.Contains(f.known, m.name):
+		case !f.p.strict && f.p.warnings.full(): // the search for a name costs more than all else
+			f.p.warnings.more++
+		default:
+			f.p.unknownField(m.at, f.path()+"."+m.name, what, nearest(m.name, f.known))
 		}
 	}
 }

@@ -32,7 +32,9 @@ func (p Position) String() string {
 
 type source struct {
 	name string
-	data []byte
+	data []byte // of JSON, whose places are bytes
+	// lines has the place at which each line of YAML begins. Its places are characters.
+	lines []int
 
 	index sync.Once
 	marks []mark // one for every markEvery bytes; built on first use
@@ -66,7 +68,7 @@ func (s *source) makeMarks() {
 	}
 }
 
-// place is a byte of a source. The zero place is nowhere.
+// place is a byte or a character of a source. The zero place is nowhere.
 type place struct {
 	src *source
 	at  int
@@ -77,6 +79,10 @@ func (p place) position() Position {
 		return Position{}
 	}
 	s := p.src
+	if s.lines != nil {
+		line, _ := slices.BinarySearch(s.lines, p.at+1)
+		return Position{File: s.name, Line: line, Column: p.at - s.lines[line-1] + 1}
+	}
 	s.index.Do(s.makeMarks)
 	at := min(p.at, len(s.data))
 	n := at / markEvery
@@ -135,6 +141,8 @@ type problems struct {
 	list []*Problem
 	more int
 }
+
+func (p *problems) full() bool { return len(p.list) == cmp.Or(p.most, maxProblems) }
 
 func (p *problems) add(list ...*Problem) {
 	n := min(len(list), cmp.Or(p.most, maxProblems)-len(p.list))

@@ -9,9 +9,9 @@ import (
 
 // reload declares the missing temporary objects of files that were loaded before. A problem is only
 // a warning, because the cluster has run with these files.
-func reload(ctx context.Context, b *cluster.Broker, files []file) *Report {
+func reload(ctx context.Context, b *cluster.Broker, files []File) *Report {
 	report, s := new(Report), b.State()
-	d, err := parseAll(ctx, files, ParseValid)
+	d, err := parseAll(ctx, files, true)
 	if err == nil {
 		if d = missingTemporary(b, s, d); len(d.items) == 0 {
 			return report

@@ -32,6 +32,7 @@ var sections = map[Kind]func(*parser, *fields){
 	Exchanges:        (*parser).exchange,
 	Queues:           (*parser).queue,
 	Bindings:         (*parser).binding,
+	expectedRoutes:   (*parser).route,
 }
 
 // vhost reads properties from inside and outside metadata, as RabbitMQ 4 has both. Inside wins.
@@ -43,11 +44,7 @@ func (p *parser) vhost(f *fields) {
 		inner := &fields{p: p, v: m, section: f.section, index: f.index, prefix: ".metadata"}
 		vhostProperties(v, inner)
 		f.bad = f.bad || inner.bad
-		for i := range m.members {
-			if name := m.members[i].name; !slices.Contains(inner.known, name) {
-				p.warn(m.members[i].at, f.path()+".metadata."+name, "metadata that has no meaning here, ignored")
-			}
-		}
+		inner.unread("metadata that has no meaning here")
 	} else if m != nil && m.kind != null {
 		f.reject(m, "metadata", "want an object")
 	}

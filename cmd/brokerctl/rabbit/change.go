@@ -327,7 +327,7 @@ func rabbitQueues(a *ctl.App) []*cobra.Command {
 				if err := say(c, "Importing definitions in JSON from %s ...", ctl.ShownPath(file)); err != nil {
 					return err
 				}
-				plan, err := c.ImportDefinitions(ctl.ShownPath(file), data)
+				plan, err := c.ImportDefinitions(ctl.ShownPath(file), &adminv1.DefinitionFile{Name: ctl.ShownPath(file), Content: data})
 				if err != nil {
 					return err
 				}

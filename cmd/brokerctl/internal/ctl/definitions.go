@@ -85,25 +85,6 @@ func fileFlag(fs *pflag.FlagSet) {
 	fs.String("file", "", "the file (or as an argument), - for standard input or output")
 }
 
-// withDefinitions adapts a command that reads a definitions file. It passes run the file's name, as
-// messages show it, and its content.
-func withDefinitions(run func(c *Call, name string, data []byte) error) func(*Call) error {
-	return func(c *Call) error {
-		file, err := c.flagOrArgument("file")
-		if err != nil {
-			return err
-		}
-		if file == "" {
-			return Usagef("name the file: %s FILE (- for standard input)", c.Cmd.CommandPath())
-		}
-		data, err := c.ReadFile(file, MaxDefinitions)
-		if err != nil {
-			return err
-		}
-		return run(c, ShownPath(file), data)
-	}
-}
-
 // showPlan prints the steps of a plan and, except in CSV, its totals and warnings.
 func (c *Call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 	c.warnOnce(plan.GetEffects().GetWarnings())
@@ -186,15 +167,15 @@ var definitionsImport = Verb{
 		fs.Bool("skip-invalid", false, "import the valid objects and list the invalid ones")
 		dryRunFlag(fs)
 	},
-	Run: withDefinitions(func(c *Call, name string, data []byte) error {
+	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
 		if c.Bool("dry-run") {
-			plan, err := c.diffDefinitions(name, data, false)
+			plan, err := c.diffDefinitions(files, false)
 			if err != nil {
 				return err
 			}
 			return c.showPlan(plan, false)
 		}
-		plan, err := c.ImportDefinitions(name, data)
+		plan, err := c.ImportDefinitions(name, files...)
 		if err != nil {
 			return err
 		}
@@ -202,18 +183,20 @@ var definitionsImport = Verb{
 	}),
 }
 
-func (c *Call) ImportDefinitions(name string, data []byte) (*adminv1.DefinitionPlan, error) {
+func (c *Call) ImportDefinitions(name string, files ...*adminv1.DefinitionFile) (*adminv1.DefinitionPlan, error) {
 	wait := c.working("importing " + name)
 	defer wait()
-	r, err := c.definitions().ImportDefinitions(c.Long(), &adminv1.ImportDefinitionsRequest{Definitions: data, File: name, Vhost: c.ChosenVHost(),
-		HoldBackLinks: new(false), SkipInvalid: c.Bool("skip-invalid")})
-	return r.GetPlan(), err
+	u := uploadOf(files, false)
+	r, err := c.definitions().ImportDefinitions(c.Long(), &adminv1.ImportDefinitionsRequest{Definitions: u.data, File: u.name, Files: u.files,
+		Vhost: c.ChosenVHost(), HoldBackLinks: new(false), SkipInvalid: c.Bool("skip-invalid")})
+	return r.GetPlan(), u.explain(err)
 }
 
-func (c *Call) diffDefinitions(name string, data []byte, prune bool) (*adminv1.DefinitionPlan, error) {
-	r, err := c.definitions().DiffDefinitions(c.Long(), &adminv1.DiffDefinitionsRequest{Definitions: data, File: name, Prune: prune,
-		Vhost: c.ChosenVHost()})
-	return r.GetPlan(), err
+func (c *Call) diffDefinitions(files []*adminv1.DefinitionFile, prune bool) (*adminv1.DefinitionPlan, error) {
+	u := uploadOf(files, false)
+	r, err := c.definitions().DiffDefinitions(c.Long(), &adminv1.DiffDefinitionsRequest{Definitions: u.data, File: u.name, Files: u.files,
+		Prune: prune, Vhost: c.ChosenVHost()})
+	return r.GetPlan(), u.explain(err)
 }
 
 var definitionsDiff = Verb{
@@ -226,8 +209,8 @@ var definitionsDiff = Verb{
 		fileFlag(fs)
 		fs.Bool("prune", false, "what is not in the file counts as a difference")
 	},
-	Run: withDefinitions(func(c *Call, name string, data []byte) error {
-		plan, err := c.diffDefinitions(name, data, c.Bool("prune"))
+	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
+		plan, err := c.diffDefinitions(files, c.Bool("prune"))
 		if err != nil {
 			return err
 		}
@@ -253,10 +236,10 @@ var definitionsApply = Verb{
 		fs.Bool("prune", false, "delete what is not in the file")
 		fs.Bool("dry-run", false, "only print the plan")
 	},
-	Run: withDefinitions(func(c *Call, name string, data []byte) error {
+	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
 		prune, dry := c.Bool("prune"), c.Bool("dry-run")
 		if prune && !c.Yes && !dry {
-			plan, err := c.diffDefinitions(name, data, true)
+			plan, err := c.diffDefinitions(files, true)
 			if err != nil {
 				return err
 			}
@@ -268,11 +251,12 @@ var definitionsApply = Verb{
 			}
 		}
 		stop := c.working("applying " + name)
-		r, err := c.definitions().ApplyDefinitions(c.Long(), &adminv1.ApplyDefinitionsRequest{Definitions: data, File: name,
+		u := uploadOf(files, false)
+		r, err := c.definitions().ApplyDefinitions(c.Long(), &adminv1.ApplyDefinitionsRequest{Definitions: u.data, File: u.name, Files: u.files,
 			Prune: prune, DryRun: dry, Vhost: c.ChosenVHost()})
 		stop()
 		if err != nil {
-			return err
+			return u.explain(err)
 		}
 		if err := c.showPlan(r.GetPlan(), !dry); err != nil {
 			return err

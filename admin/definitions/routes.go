@@ -1,0 +1,206 @@
+package definitions
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	exchanges "github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster/meta"
+	clusterpolicy "github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// expectedRoutes is the section of the routes. They define nothing, so it is not among kinds.
+const expectedRoutes Kind = "expected_routes"
+
+// route is a message, and the queues that a file expects it to reach.
+type route struct {
+	origin
+	vhost, exchange string
+	message         exchanges.Message
+	queues          []string // sorted
+}
+
+func (p *parser) route(f *fields) {
+	r := route{origin: f.origin()}
+	var given bool
+	r.vhost, given = f.vhost()
+	r.exchange = f.text("exchange")
+	if r.exchange == defaultExchange {
+		r.exchange = ""
+	}
+	key, _ := f.optional("routing_key")
+	if len(key) > exchanges.MaxKeyLen {
+		f.refuse(f.v.get("routing_key"), "routing_key", fmt.Sprintf("%d bytes, want at most %d", len(key), exchanges.MaxKeyLen))
+	}
+	r.message.Key, r.message.Headers = []byte(key), f.table("headers")
+	copies, err := exchanges.CopiesOf(r.message.Headers)
+	if err != nil {
+		f.refuse(f.v.get("headers"), "headers", "want lists of routing keys in CC and BCC")
+	}
+	r.message.Extra = copies.Keys
+	const want = "a list of the queues that get the message, or [] for none"
+	switch v := f.take("queues"); {
+	case v == nil:
+		f.missing("queues", want)
+	case v.kind != array:
+		f.reject(v, "queues", "want "+want)
+	default:
+		r.queues = slices.Compact(slices.Sorted(slices.Values(f.tags(v, "queues"))))
+	}
+	if !f.bad {
+		p.with = p.with || given
+		p.d.routes = append(p.d.routes, r)
+	}
+}
+
+// HasRoutes reports whether [Definitions.CheckRoutes] has anything to verify.
+func (d *Definitions) HasRoutes() bool { return len(d.routes) > 0 }
+
+// CheckRoutes verifies the expected routes in after, the state as it is once d is applied. The error
+// is an [Errors]. Queues that belong to a client's connection or session are left out, so that the
+// result does not depend on who is connected.
+func (d *Definitions) CheckRoutes(after *meta.State, rules clusterpolicy.Rules) error {
+	var wrong problems
+	for vhost, routes := range d.routesByVHost {
+		var v *routing.VHost
+		if after.VHost(vhost) != nil {
+			t := topology{
+				exchanges: slices.Collect(after.ExchangesIn(vhost)),
+				bindings:  slices.Collect(after.BindingsIn(vhost)),
+				policies:  clusterpolicy.Of(after, vhost).Under(rules),
+			}
+			for q := range after.QueuesIn(vhost) {
+				if after.Lasts(q, meta.ThroughExport) && q.Role() == meta.RoleOrdinary {
+					t.queues = append(t.queues, q)
+				}
+			}
+			v = t.compile(vhost)
+		}
+		for _, r := range routes {
+			if problem := r.verify(v); problem != nil {
+				wrong.add(problem)
+			}
+		}
+	}
+	return wrong.err()
+}
+
+// routesByVHost visits the routes of each vhost, in the order of the files.
+func (d *Definitions) routesByVHost(visit func(vhost string, routes []*route) bool) {
+	var order []string
+	groups := make(map[string][]*route)
+	for i := range d.routes {
+		r := &d.routes[i]
+		if groups[r.vhost] == nil {
+			order = append(order, r.vhost)
+		}
+		groups[r.vhost] = append(groups[r.vhost], r)
+	}
+	for _, vhost := range order {
+		if !visit(vhost, groups[vhost]) {
+			return
+		}
+	}
+}
+
+// topology is what decides the routes in one vhost.
+type topology struct {
+	exchanges []*meta.Exchange
+	queues    []*meta.Queue
+	bindings  []*meta.Binding
+	policies  *clusterpolicy.Set
+}
+
+// compile builds what the broker routes by. It has no stores, so a delayed message goes on at once.
+// The builder refuses only the bindings of queues that were left out, and what routes nothing in the
+// broker either.
+func (t *topology) compile(vhost string) *routing.VHost {
+	b := routing.NewBuilder()
+	b.PutVHost(&meta.VHost{Name: vhost})
+	for _, x := range t.exchanges {
+		effective := t.policies.ForExchange(x.Name, x.Type)
+		alternate, ok := effective.Get("alternate-exchange")
+		if typ := exchanges.Lookup(x.Type); typ != nil && typ.New(x.Arguments).Basis() == exchanges.ByChance {
+			// A verdict must not depend on chance, so every possible choice counts.
+			toAll := *x
+			toAll.Type = exchanges.Fanout
+			x = &toAll
+		}
+		_ = b.PutExchange(x)
+		_ = b.SetAlternate(vhost, x.Name, alternate.Text, ok)
+	}
+	for _, q := range t.queues {
+		_ = b.PutQueue(q, nil)
+	}
+	for _, binding := range t.bindings {
+		_ = b.PutBinding(*binding)
+	}
+	return b.Commit().VHost(vhost)
+}
+
+// verify returns how the route differs in v, or nil. v is nil if the vhost does not exist.
+func (r *route) verify(v *routing.VHost) *Problem {
+	switch {
+	case v == nil:
+		return r.problem(".vhost", quote(r.vhost), "there is no such vhost")
+	case v.Exchange(r.exchange) == nil:
+		return r.problem(".exchange", quote(r.exchange), "there is no such exchange")
+	}
+	var reached []string
+	found, _ := v.RouteMessage(nil, v.Exchange(r.exchange), &r.message)
+	for _, q := range found {
+		reached = append(reached, q.Def.Name)
+	}
+	slices.Sort(reached)
+	var differences []string
+	if missed := without(r.queues, reached); len(missed) > 0 {
+		differences = append(differences, "does not reach "+listed(missed))
+	}
+	if surplus := without(reached, r.queues); len(surplus) > 0 {
+		differences = append(differences, "reaches "+listed(surplus)+", which is not expected")
+	}
+	if len(differences) == 0 {
+		return nil
+	}
+	text := fmt.Sprintf("a message to %s with the key %s %s", quote(r.exchange), quote(string(r.message.Key)), strings.Join(differences, ", and "))
+	if way := r.way(v); len(way) > 1 {
+		text += "; it passes the exchanges " + listed(way)
+	}
+	return r.problem("", "", text)
+}
+
+// way names the exchanges that the message passes.
+func (r *route) way(v *routing.VHost) (names []string) {
+	stops, _ := v.Explain(v.Exchange(r.exchange), &r.message)
+	for _, stop := range stops {
+		names = append(names, stop.Exchange.Def.Name)
+	}
+	return names
+}
+
+func (r *route) problem(field, value, text string) *Problem {
+	return &Problem{Position: r.position(), Field: r.path() + field, Value: value, Text: text}
+}
+
+// without returns the names that are not in sorted.
+func without(names, sorted []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, found := slices.BinarySearch(sorted, name)
+		return found
+	})
+}
+
+// listed quotes the first names, and counts the others.
+func listed(names []string) string {
+	const most = 10
+	var shown []string
+	for _, name := range names[:min(most, len(names))] {
+		shown = append(shown, quote(name))
+	}
+	if more := len(names) - most; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(shown, ", "), more)
+	}
+	return strings.Join(shown, ", ")
+}
