@@ -478,6 +478,9 @@ func (b *Broker) givenName() string {
 // ClusterID returns the ID that the cluster got when it was founded.
 func (b *Broker) ClusterID() string { return b.cluster.ID() }
 
+// DefaultVHost returns the vhost of a link's URI that names neither a host nor a vhost.
+func (b *Broker) DefaultVHost() string { return b.opts.Meta.DefaultVHost }
+
 // LastingName is ClusterName with a default that is unique and does not change with the nodes.
 func (b *Broker) LastingName() string { return cmp.Or(b.givenName(), "brokerd-"+b.LastingID()) }
 

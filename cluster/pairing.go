@@ -102,7 +102,7 @@ func (a *Access) Linger() (done func()) {
 }
 
 // LastingID is ClusterID, but the same in both clusters of a pair.
-func (b *Broker) LastingID() string { return cmp.Or(b.State().Pairing().Founder, b.ClusterID()) }
+func (b *Broker) LastingID() string { return cmp.Or(b.State().LastingID(), b.ClusterID()) }
 
 // admitLosses tells a standby of the queues that this node starts with less than they had. The next run
 // would not know of that any more.

@@ -25,6 +25,8 @@ type Definitions struct {
 	restores  bool   // see cluster.Restore
 	cluster   string // original name
 	allFields bool   // see WriteAllFields
+
+	defaultVHost string // see cluster.Broker.DefaultVHost
 }
 
 func newDefinitions() *Definitions {

@@ -154,12 +154,13 @@ func deletions(s *meta.State, d *Definitions, c *checker) (plan Plan) {
 	have := collect(s, d.VHost, false)
 	have.OmitStaticShovels(s) // an export lacks them, so their absence says nothing
 	going := map[Kind]map[string]bool{VHosts: {}, Users: {}, Exchanges: {}, Queues: {}}
+	made := madeByBroker(s, d, func(i item) bool { return d.sections[i.kind()] && c.want[i.kind()][i.id()] == nil })
 	for _, k := range kinds {
 		if !d.sections[k] {
 			continue
 		}
 		for _, i := range have.items[k] {
-			if c.want[k][i.id()] != nil || going[VHosts][i.in()] || gone(i, going) || kept(i, d) {
+			if c.want[k][i.id()] != nil || going[VHosts][i.in()] || gone(i, going) || kept(i, d) || made.has(i) {
 				continue
 			}
 			if g := going[k]; g != nil {

@@ -40,6 +40,7 @@ type targetKey struct{}
 type target struct {
 	state        *meta.State // may be nil
 	likeRabbitMQ bool        // see cluster.Admin.ToolsLikeRabbitMQ
+	defaultVHost string
 }
 
 func targetOf(ctx context.Context) target {
@@ -50,7 +51,7 @@ func targetOf(ctx context.Context) target {
 // For returns a context in which parsing follows the behaviour of b's cluster. It then refuses the
 // patterns that cost too much there before it compiles them. Otherwise only [Apply] refuses them.
 func For(ctx context.Context, b *cluster.Broker) context.Context {
-	return context.WithValue(ctx, targetKey{}, target{b.State(), b.Admin().ToolsLikeRabbitMQ()})
+	return context.WithValue(ctx, targetKey{}, target{b.State(), b.Admin().ToolsLikeRabbitMQ(), b.DefaultVHost()})
 }
 
 func (p *parser) likeRabbitMQ() bool { return targetOf(p.ctx).likeRabbitMQ }
@@ -92,6 +93,7 @@ type parser struct {
 func (s *fileSet) newParser(src *source) *parser {
 	p := &parser{reading: s.reading, ctx: s.ctx, restores: cluster.Restores(s.ctx), d: newDefinitions(), src: src, wrong: &s.wrong, warnings: &s.warnings}
 	p.d.restores = p.restores
+	p.d.defaultVHost = targetOf(s.ctx).defaultVHost
 	return p
 }
 

@@ -26,6 +26,10 @@ const (
 	SharedPrefix  = "mqtt-shared-"
 )
 
+// StompPrefix begins the names that the broker gives to the queues of STOMP subscriptions. Their role
+// is RoleOrdinary.
+const StompPrefix = "stomp-subscription-"
+
 var sessionSuffixes = [...]string{"qos0", "qos1"}
 
 // SessionQueue returns RabbitMQ's name for the queue of an MQTT client's session. qos is 0 or 1.

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"iter"
 
 	"github.com/brokerd/brokerd/internal/sorted"
@@ -65,6 +66,9 @@ func (s *State) Initialized() bool { return s.initialized }
 
 // ClusterID returns the id of the cluster, or "" if it has none yet.
 func (s *State) ClusterID() string { return s.clusterID }
+
+// LastingID is ClusterID, but the same in both clusters of a pair.
+func (s *State) LastingID() string { return cmp.Or(s.Pairing().Founder, s.clusterID) }
 
 func get[T any](t sorted.Tree[T], parts ...string) T {
 	var buf [keySpace]byte

@@ -21,10 +21,12 @@ type exchangeLink struct {
 	cluster string // this cluster in the name of the buffer
 }
 
+const bufferPrefix, bufferArrow = "federation: ", " -> "
+
 // buffer returns the name of the queue in which the upstream keeps the link's messages. It is the
 // name that RabbitMQ chooses, so a cluster that replaces a RabbitMQ finds its backlog.
 func (l exchangeLink) buffer(s *session) string {
-	name := "federation: " + l.Source + " -> " + l.cluster
+	name := bufferPrefix + l.Source + bufferArrow + l.cluster
 	switch {
 	case s.there.VHost != s.here.VHost:
 		name += ":" + s.here.VHost + ":" + l.Name

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -62,6 +63,11 @@ func UniqueName(title string, rest ...string) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q", title, rest))
 	return fmt.Sprintf("%s (%.6x)", strings.ToValidUTF8(title[:min(len(title), 200)], ""), sum)
 }
+
+var uniqueEnding = regexp.MustCompile(` \([0-9a-f]{12}\)$`)
+
+// IsUniqueName reports whether name has the form that UniqueName gives.
+func IsUniqueName(name string) bool { return uniqueEnding.MatchString(name) }
 
 // Occupied reports whether the link must read from the parking's Source instead of its own.
 func (k *Parking) Occupied() bool { return k.jobs.Broker.State().Queue(ParkingVHost, k.queue) != nil }

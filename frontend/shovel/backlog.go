@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -23,7 +24,14 @@ func (s *shovel) backlogQueue() string {
 }
 
 func (d *definition) backlogOf(p *meta.Parameter, clusterID string) string {
-	return link.UniqueName("shovel: "+p.Name, clusterID, p.VHost, d.source.Exchange, d.source.Key)
+	return link.UniqueName(backlogPrefix+p.Name, clusterID, p.VHost, d.source.Exchange, d.source.Key)
+}
+
+const backlogPrefix = "shovel: "
+
+// IsBacklog reports whether q is the backlog queue of a shovel, which may run in another cluster.
+func IsBacklog(q *meta.Queue) bool {
+	return strings.HasPrefix(q.Name, backlogPrefix) && link.IsUniqueName(q.Name)
 }
 
 // declarePrivate declares the backlog queue, or else one that ends with the connection. The former

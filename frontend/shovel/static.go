@@ -6,10 +6,8 @@ import (
 	"maps"
 	"reflect"
 
-	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
-	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/redact"
 )
 
@@ -69,62 +67,4 @@ func Unmasked(s *meta.State, p *meta.Parameter) ([]byte, error) {
 		}
 	}
 	return json.Marshal(result)
-}
-
-// Declared returns the chosen shovels of state that are enabled, the queues and exchanges that they
-// declare, and the bindings to those. Hosts are not compared, because any name may lead to this cluster.
-func Declared(links *link.Supervisor, state *meta.State, chosen func(*meta.Parameter) bool) map[meta.Entity]bool {
-	found := map[meta.Entity]bool{}
-	for p := range state.Parameters() {
-		if p.Component != Component || !p.Enabled() || !chosen(p) {
-			continue
-		}
-		found[p] = true
-		s, err := newShovel(links, p)
-		if err != nil {
-			continue // it does not run
-		}
-		for _, e := range []*end{&s.source, &s.destination} {
-			for _, u := range e.uris {
-				s.findDeclared(e, state, links.VHostOf(u), found)
-			}
-		}
-	}
-	return found
-}
-
-// findDeclared adds to found what e declares in a vhost.
-func (s *shovel) findDeclared(e *end, state *meta.State, vhost string, found map[meta.Entity]bool) {
-	add := func(entity meta.Entity, kind meta.DestinationKind, name string) {
-		found[entity] = true
-		for b := range state.BindingsTo(vhost, kind, name) {
-			found[b] = true
-		}
-	}
-	for _, name := range s.declaredQueues(e) {
-		if q := state.Queue(vhost, name); q != nil {
-			add(q, meta.ToQueue, name)
-		}
-	}
-	for _, m := range e.declarations {
-		if d, ok := m.(*wire.ExchangeDeclare); ok && !d.Passive {
-			if x := state.Exchange(vhost, d.Exchange); x != nil {
-				add(x, meta.ToExchange, x.Name)
-			}
-		}
-	}
-}
-
-func (s *shovel) declaredQueues(e *end) (names []string) {
-	if e == &s.source && s.private() {
-		names = append(names, s.backlogQueue())
-	} else if !e.predeclared {
-		names = append(names, e.Queue)
-	}
-	for _, m := range e.declarations {
-		if d, ok := m.(*wire.QueueDeclare); ok && !d.Passive {
-			names = append(names, d.Queue)
-		}
-	}
-	return names
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
@@ -74,7 +75,7 @@ func queueName(key, id []byte) string {
 		}
 	}
 	sum := md5.Sum(term)
-	return "stomp-subscription-" + base64.RawURLEncoding.EncodeToString(sum[:])
+	return meta.StompPrefix + base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
 // argumentTypes maps the headers that are arguments to their parsers.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -265,8 +266,7 @@ func checkProtocol(c *call) (any, error) {
 	return healthy("protocol", strings.Join(asked, ","), "protocols", spoken), nil
 }
 
-// alivenessQueue is left behind by the test, as by that of RabbitMQ 3.
-const alivenessQueue = "aliveness-test"
+
 
 // testAliveness publishes nothing for the clients of RabbitMQ 4: their users may lack the right, and
 // an alarm anywhere would fail the test on all nodes.
@@ -285,18 +285,18 @@ func testAliveness(c *call) (any, error) {
 	return healthy(), nil
 }
 
-// passMessage sends a message through alivenessQueue.
+// passMessage sends a message through definitions.AlivenessQueue.
 func passMessage(c *call) (any, error) {
 	vhost := c.params["vhost"]
 	queues := adminv1.NewQueueServiceClient(c.admin)
-	if _, err := queues.DeclareQueue(c.ctx(), &adminv1.DeclareQueueRequest{Queue: &adminv1.Queue{Vhost: vhost, Name: alivenessQueue}}); err != nil {
+	if _, err := queues.DeclareQueue(c.ctx(), &adminv1.DeclareQueueRequest{Queue: &adminv1.Queue{Vhost: vhost, Name: definitions.AlivenessQueue}}); err != nil {
 		return nil, err
 	}
 	if _, err := adminv1.NewMessageServiceClient(c.admin).PublishMessage(c.ctx(), &adminv1.PublishMessageRequest{
-		Vhost: vhost, RoutingKey: alivenessQueue, Body: []byte("test_message")}); err != nil {
+		Vhost: vhost, RoutingKey: definitions.AlivenessQueue, Body: []byte("test_message")}); err != nil {
 		return nil, err
 	}
-	r, err := queues.GetMessages(c.ctx(), &adminv1.GetMessagesRequest{Vhost: vhost, Name: alivenessQueue, Count: 1,
+	r, err := queues.GetMessages(c.ctx(), &adminv1.GetMessagesRequest{Vhost: vhost, Name: definitions.AlivenessQueue, Count: 1,
 		AckMode: adminv1.AckMode_ACK_MODE_ACKNOWLEDGE})
 	if err != nil {
 		return nil, err
