@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -48,13 +47,12 @@ func (svc *previewService) doomedInCluster(ctx context.Context, r *adminv1.Previ
 		if err != nil {
 			return nil, err
 		}
-		return svc.doomed(s.OnlyCopies(n.Name), nil), nil
+		return svc.cluster().Doom(s.OnlyCopies(n.Name), false), nil
 	}
 	if s.VHost(r.GetName()) == nil {
 		return nil, noVHost(r.GetName())
 	}
-	elsewhere := func(q *meta.Queue) bool { return q.VHost != r.GetName() }
-	return svc.doomed(slices.DeleteFunc(slices.Collect(s.AllQueues()), elsewhere), nil), nil
+	return svc.cluster().DoomVHost(r.GetName()), nil
 }
 
 // doomedInVHost finds what goes with an object of a virtual host.
@@ -72,15 +70,7 @@ func (svc *previewService) doomedInVHost(ctx context.Context, r *adminv1.Preview
 	for _, c := range deletions {
 		queues = append(queues, s.QueuesDeletedBy(c)...)
 	}
-	if r.GetForever() {
-		return svc.doomed(queues, nil), nil
-	}
-	return svc.doomed(queues, func(q *meta.Queue) time.Duration {
-		if name, ok := q.StoreOf(); ok {
-			return access.ExchangeUndoAge(s.Exchange(q.VHost, name))
-		}
-		return svc.undoAge(q)
-	}), nil
+	return svc.cluster().Doom(queues, !r.GetForever()), nil
 }
 
 // deletionsOf returns the commands that delete an object.
@@ -120,25 +110,6 @@ func deletionsOf(access *cluster.Access, kind, name string) (list []meta.Command
 		return nil, status.Errorf(codes.NotFound, "no %s '%s' in vhost '%s'", kind, name, vhost)
 	}
 	return list, nil
-}
-
-// doomed counts the messages of queues that are deleted. undoAge is nil if undo keeps none.
-func (svc *previewService) doomed(queues []*meta.Queue, undoAge func(*meta.Queue) time.Duration) (list []preview.Doomed) {
-	held := svc.broker.Records().Held(queues)
-	for _, q := range queues {
-		if held[q.ID] == nil {
-			continue
-		}
-		d := preview.Doomed{VHost: q.VHost, Kind: losses.Queue, Name: q.Name, Count: *held[q.ID]}
-		if name, ok := q.StoreOf(); ok {
-			d.Kind, d.Name = losses.Exchange, name
-		}
-		if undoAge != nil {
-			d.Undo = undoAge(q)
-		}
-		list = append(list, d)
-	}
-	return list
 }
 
 func (svc *previewService) undoAge(q *meta.Queue) time.Duration {

@@ -106,16 +106,36 @@ func widerUndo(s *meta.State) bool {
 // ExchangeUndoAge returns how long undo would keep x and its delayed messages after a deletion, or 0.
 // Only the defaults decide that.
 func (a *Access) ExchangeUndoAge(x *meta.Exchange) time.Duration {
-	s := a.State()
-	store := s.AnyQueue(x.VHost, x.StoreName())
-	if x.Type != exchange.Delayed || x.AutoDelete || store == nil || !widerUndo(s) || a.context().Value(foreverKey{}) != nil {
+	if a.context().Value(foreverKey{}) != nil {
 		return 0
 	}
-	set := a.broker.SettingsOf(store)
+	return a.broker.exchangeUndoAge(x)
+}
+
+func (b *Broker) exchangeUndoAge(x *meta.Exchange) time.Duration {
+	s := b.State()
+	store := s.AnyQueue(x.VHost, x.StoreName())
+	if x.Type != exchange.Delayed || x.AutoDelete || store == nil || !widerUndo(s) {
+		return 0
+	}
+	set := b.SettingsOf(store)
 	if set.Frozen {
 		return 0
 	}
-	return UndoAge(a.broker.policies.withUndoDefaults(s, store, set))
+	return UndoAge(b.policies.withUndoDefaults(s, store, set))
+}
+
+// UndoAgeOfDeletion returns how long undo would keep the messages of a queue after its deletion, or
+// those of a store after that of its exchange, or 0.
+func (b *Broker) UndoAgeOfDeletion(q *meta.Queue) time.Duration {
+	name, ok := q.StoreOf()
+	if !ok {
+		return time.Duration(b.deletionOf(q).Shelve) * time.Millisecond
+	}
+	if x := b.State().Exchange(q.VHost, name); x != nil {
+		return b.exchangeUndoAge(x)
+	}
+	return 0
 }
 
 // withUndo completes the settings of q by the defaults and by its guard.

@@ -1,8 +1,6 @@
 package definitions
 
 import (
-	"slices"
-
 	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -32,7 +30,7 @@ func (p Plan) Changes(s *meta.State, prune bool) (list []*preview.Change) {
 		case *vhost:
 			defaultTypes[i.Name] = i.DefaultQueueType
 			if deletes {
-				in(i.Name).Deletes = preview.Topology{Exchanges: slices.Collect(s.ExchangesIn(i.Name)), Queues: slices.Collect(s.QueuesIn(i.Name))}
+				in(i.Name).Removed = true
 			} else if i.given[mergePolicies] {
 				in(i.Name).Merge = new(i.MergesPolicies())
 			}
@@ -43,7 +41,10 @@ func (p Plan) Changes(s *meta.State, prune bool) (list []*preview.Change) {
 				c.Put = append(c.Put, &i.Policy)
 			}
 		case *parameter:
-			if !deletes && s.WouldClose(meta.PutParameter{Parameter: i.Parameter}) {
+			if deletes && i.VHost != "" {
+				c := in(i.VHost)
+				c.Unset = append(c.Unset, &i.Parameter)
+			} else if !deletes && s.WouldClose(meta.PutParameter{Parameter: i.Parameter}) {
 				c := in(i.VHost)
 				c.Parameters = append(c.Parameters, i.Parameter)
 			}

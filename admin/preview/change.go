@@ -21,6 +21,9 @@ type Change struct {
 	Types            map[string]string // conversions: the new type by queue
 	Moved            map[string]Moved  // by queue
 	Parameters       []meta.Parameter  // that are put
+	Unset            []*meta.Parameter // the parameters that are deleted
+	// Removed says that the vhost itself is deleted. No other field counts then.
+	Removed bool
 }
 
 // Topology is a part of a virtual host.

@@ -86,7 +86,7 @@ func (c *comparison) run(report func(*effect)) (discarded uint64) {
 		f.drain(s)
 	}
 	for _, s := range sources {
-		s.describe(f.atStake)
+		c.describe(s, f.atStake)
 		discarded += s.effect.Discarded
 		report(s.effect)
 	}

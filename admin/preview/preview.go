@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -23,29 +24,34 @@ type Cluster struct {
 	// DeadLettered reports whether a queue may ever have sent dead letters. If it is nil, all may.
 	DeadLettered func(context.Context, *meta.Queue) bool
 
-	broker  *cluster.Broker
-	state   *meta.State
-	figures Figures
+	broker       *cluster.Broker
+	state        *meta.State
+	figures      Figures
+	shortOfSpace func() bool // undo has no room
 }
 
 // Of returns the cluster of b as it is now. figures is called only if messages are at stake. If it is
 // nil, all queues count as down.
 func Of(b *cluster.Broker, figures Figures) Cluster {
-	return Cluster{broker: b, state: b.State(), figures: figures}
+	return Cluster{broker: b, state: b.State(), figures: figures, shortOfSpace: sync.OnceValue(b.Undo().Bins().Short)}
 }
 
 // Effects returns what the changes do. It fails only if ctx ends.
 func (c Cluster) Effects(ctx context.Context, changes ...*Change) (*adminv1.Effects, error) {
+	doomed, warnings := c.outright(changes)
 	out := collect(func(add func(*effect)) (discarded uint64) {
 		for _, change := range changes {
-			discarded += c.compare(ctx, change).run(add)
+			if !change.Removed {
+				discarded += c.compare(ctx, change).run(add)
+			}
 		}
-		return discarded
+		return discarded + c.report(doomed, add)
 	})
+	out.Warnings = append(out.Warnings, warnings...)
 	if slices.ContainsFunc(changes, c.endsDowngrade) {
 		out.Warnings = append(out.Warnings, c.downgradeWarning())
 	}
-	if c.mayDefeatUndo(out) {
+	if !slices.Contains(out.Warnings, ShortOfSpace) && c.mayDefeatUndo(out) {
 		out.Warnings = append(out.Warnings, ShortOfSpace)
 	}
 	return out, ctx.Err()
@@ -60,6 +66,9 @@ func collect(each func(add func(*effect)) (discarded uint64)) *adminv1.Effects {
 		}
 		if e.Uncounted {
 			out.Uncounted++
+		}
+		if e.endangered {
+			out.Warnings = []string{ShortOfSpace}
 		}
 		out.UpTo = out.UpTo || e.UpTo
 		e.Text = strings.Join(slices.Concat(e.says, e.costs, e.risks), "; ")

@@ -44,7 +44,10 @@ func (r *reach) differs(s *reach) bool { return r.vague || s.vague || !maps.Equa
 type router func(route) *reach
 
 // routes has a router for each period of a change. during includes the other two.
-type routes struct{ before, during, after router }
+type routes struct {
+	before, during, after router
+	result                func() *routing.VHost // after the change
+}
 
 // newRoutes compiles the bindings only when they are first needed.
 func (c *comparison) newRoutes() routes {
@@ -67,6 +70,7 @@ func (c *comparison) newRoutes() routes {
 		before: c.newRouter(before, before, only(c.before)),
 		during: c.newRouter(least, most, c.policyStages),
 		after:  c.newRouter(after, after, only(c.after)),
+		result: sync.OnceValue(func() *routing.VHost { return after().Commit().VHost(c.VHost) }),
 	}
 }
 

@@ -20,6 +20,8 @@ type effect struct {
 	costs   []string // what happens to its present messages
 	risks   []string // new ways to lose messages
 	changed bool
+	// endangered says that undo should keep its messages, but is short of space.
+	endangered bool
 }
 
 func (e *effect) cost(format string, args ...any) {
@@ -76,30 +78,45 @@ func leading(e policy.Effective) []policy.Origin {
 
 // exchanges reports the effects on exchanges, and notes whether they change routes.
 func (c *comparison) exchanges(report func(*effect)) {
-	if c.policySteps()+len(c.Deletes.Exchanges) == 0 {
+	if c.policySteps() == 0 && c.Deletes.empty() {
 		return
 	}
 	deleted := map[string]bool{}
 	for _, x := range c.Deletes.Exchanges {
 		deleted[x.Name] = true
 	}
-	delays := func(store *meta.Queue) bool { return store.Role() == meta.RoleDelay }
 	for x := range c.state.ExchangesIn(c.VHost) {
 		if c.ctx.Err() != nil {
 			return
 		}
 		e := &effect{Effect: &adminv1.Effect{Vhost: x.VHost, Kind: "exchange", Name: x.Name}}
 		was, will, offered := resolveExchange(x, c.before), resolveExchange(x, c.after), c.offered.ForExchange(x.Name, x.Type)
-		switch {
-		case deleted[x.Name] && slices.ContainsFunc(c.state.Stores(x), delays):
+		switch store := c.delayStore(x); {
+		case store != nil && (deleted[x.Name] || c.autoDeletes(x)):
 			e.changed, e.Uncounted = true, true
-			e.cost("is deleted with all messages that it delays, which are not counted")
+			e.say(false, "is deleted")
+			c.deletes(e, store)
 		case len(was.Values)+len(will.Values)+len(offered.Values) > 0:
 			e.compare(was, will, offered)
 			c.reroutes = c.reroutes || len(e.says) > 0
 		}
 		report(e)
 	}
+}
+
+// delayStore returns the queue that holds the delayed messages of x, or nil.
+func (c *comparison) delayStore(x *meta.Exchange) *meta.Queue {
+	for _, store := range c.state.Stores(x) {
+		if store.Role() == meta.RoleDelay {
+			return store
+		}
+	}
+	return nil
+}
+
+// autoDeletes reports whether x goes with its last binding.
+func (c *comparison) autoDeletes(x *meta.Exchange) bool {
+	return x.AutoDelete && !c.Deletes.empty() && c.routes.result().Exchange(x.Name) == nil
 }
 
 // queue describes the new settings of b.

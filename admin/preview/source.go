@@ -51,6 +51,10 @@ func (c *comparison) sourceOf(b *backlog, e *effect) *source {
 	own := b.content()
 	if own.uncounted {
 		e.Uncounted = true
+		if b.deleted {
+			c.deletes(e, b.Queue)
+			return nil
+		}
 		e.cost("may discard up to all of its messages, which cannot be counted while it is down")
 	}
 	if shrinks {
@@ -141,8 +145,8 @@ func (c content) estimate(l limits) uint64 {
 	return n
 }
 
-// describe completes the effect. No more than atStake messages can be discarded.
-func (s *source) describe(atStake uint64) {
+// describe completes the effect of s. No more than atStake messages can be discarded.
+func (c *comparison) describe(s *source, atStake uint64) {
 	e, own, will := s.effect, s.content(), limitsOf(&s.will.set)
 	e.Discarded, e.UpTo = min(s.lost.n, atStake), s.lost.upTo
 	part := fmt.Sprintf("%s of %d messages", figure(s.own.n, !s.own.exact), own.n)
@@ -158,6 +162,8 @@ func (s *source) describe(atStake uint64) {
 	}
 	switch {
 	case e.Discarded == 0:
+	case s.deleted:
+		c.deletes(e, s.Queue)
 	case !s.passes && !s.ends && e.Discarded == s.own.n && e.UpTo != s.own.exact:
 		e.cost("discards %s", part)
 	case len(s.causes) == 0:

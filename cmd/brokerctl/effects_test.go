@@ -48,7 +48,7 @@ func TestEffects(t *testing.T) {
 	depths("dead,2\norders,8")
 	const file = `{"queues": [{"vhost": "/", "name": "orders", "durable": true}],
 		"policies": [{"vhost": "/", "name": "a", "pattern": "^orders$", "definition": {"max-length": 3}}]}`
-	check(file, "definitions apply - --prune --dry-run", "queue 'dead': is deleted; discards 2 messages")
+	check(file, "definitions apply - --prune --dry-run", "queue 'dead': is deleted; loses 2 messages for good")
 	check(file, "definitions import - --dry-run", "policy 'a' displaces 'retry'")
 	check(file, "definitions import -", "gets max-length=3 (was 8); discards 5 of 8 messages; will discard its dead letters")
 	depths("dead,2\norders,3")

@@ -53,3 +53,24 @@ func UpstreamQueues(s *meta.State, vhost string) map[*meta.Queue][]*meta.Queue {
 	}
 	return all
 }
+
+// Buffered returns the links of a vhost that delete a buffer at their upstream when they end.
+func Buffered(s *meta.State, vhost string) (list []Details) {
+	if !hasUpstreams(s, vhost) {
+		return nil
+	}
+	p := newPlanner(nil, s, vhost)
+	for x := range s.ExchangesIn(vhost) {
+		for _, l := range p.linksOf(x) {
+			if l.upstream.Enabled() && !l.upstream.keepBuffer {
+				list = append(list, l.Details)
+			}
+		}
+	}
+	return list
+}
+
+// Needs reports whether p is the upstream of the link, or a set that may select it.
+func (d Details) Needs(p *meta.Parameter) bool {
+	return (p.Component == upstreamKey && p.Name == d.Upstream) || p.Component == setKey
+}

@@ -181,13 +181,18 @@ func (p *planner) plan() (list []link.Job) {
 }
 
 func (p *planner) exchangeLinks(x *meta.Exchange) (list []exchangeLink) {
-	if x == nil || x.Internal {
-		return nil
-	}
-	for _, base := range p.links("exchange", x.Name, p.policies.ForExchange(x.Name, x.Type)) {
+	for _, base := range p.linksOf(x) {
 		list = append(list, exchangeLink{base, x, p.jobs.Broker.LastingName()})
 	}
 	return list
+}
+
+// linksOf returns the links of an exchange, which may be nil.
+func (p *planner) linksOf(x *meta.Exchange) []*baseLink {
+	if x == nil || x.Internal {
+		return nil
+	}
+	return p.links("exchange", x.Name, p.policies.ForExchange(x.Name, x.Type))
 }
 
 // links returns the links of one exchange or queue.

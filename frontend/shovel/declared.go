@@ -31,6 +31,19 @@ func Topology(s *meta.State, d *link.Dialer, p *meta.Parameter) (list []meta.Ent
 	return list
 }
 
+// Backlog returns the name of the queue that is deleted with the parameter p, or "" if p is no shovel
+// that has one.
+func Backlog(s *meta.State, p *meta.Parameter) string {
+	if p.Component != Component || !p.Enabled() {
+		return ""
+	}
+	def, err := parse(p.Value, false)
+	if err != nil {
+		return "" // it does not run
+	}
+	return def.backlogIn(s, p)
+}
+
 // backlogIn returns the name of the backlog queue of p, or "" if it needs none.
 func (d *definition) backlogIn(s *meta.State, p *meta.Parameter) string {
 	if !d.private() {

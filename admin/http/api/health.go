@@ -266,8 +266,6 @@ func checkProtocol(c *call) (any, error) {
 	return healthy("protocol", strings.Join(asked, ","), "protocols", spoken), nil
 }
 
-
-
 // testAliveness publishes nothing for the clients of RabbitMQ 4: their users may lack the right, and
 // an alarm anywhere would fail the test on all nodes.
 func testAliveness(c *call) (any, error) {
