@@ -149,6 +149,14 @@ func errFixed(r resource, name string) error {
 	return errBadArgument(name, "arg '%s' of %s cannot change in place: %s", name, r, why)
 }
 
+// DifferOnlyInAlterable reports whether an alteration can lead from one table of stored arguments to
+// another.
+func DifferOnlyInAlterable(a, b []byte) bool {
+	from, _ := wire.ParseTable(a) // validated before they were stored
+	to, _ := wire.ParseTable(b)
+	return !slices.ContainsFunc(differences(from, to), func(name string) bool { return !policy.Alterable(name) })
+}
+
 // differences returns the names of the arguments that only one of the tables has, or that have
 // other values. The type of a number makes no difference.
 func differences(a, b wire.Table) (names []string) {
@@ -179,15 +187,23 @@ func withValues(t wire.Table, names []string, from wire.Table) wire.Table {
 	t = slices.DeleteFunc(slices.Clone(t), func(f wire.Field) bool { return slices.Contains(names, f.Name) })
 	for _, name := range names {
 		if v, ok := from.Get(name); ok {
-			t = append(t, wire.Field{Name: name, Value: v})
+			t = append(t, wire.Field{Name: name, Value: asLong(v)})
 		}
 	}
 	return t
 }
 
+// asLong returns a whole number as a long, which a redeclare matches with any type; see compareArgument.
+func asLong(v wire.Value) wire.Value {
+	if n := v.ByValue(); n.IsInteger() {
+		return wire.Int64(n.Int)
+	}
+	return v
+}
+
 // formerAfter returns the former arguments of an object once next has replaced its present ones.
-func formerAfter(present []byte, former [][]byte, next wire.Table) [][]byte {
-	list := [][]byte{present}
+func formerAfter(replaced []byte, former [][]byte, next wire.Table) [][]byte {
+	list := [][]byte{replaced}
 	for _, f := range former {
 		t, _ := wire.ParseTable(f) // validated before they were stored
 		if len(list) < meta.MaxFormer && len(differences(t, next)) > 0 {

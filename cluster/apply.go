@@ -25,7 +25,7 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	for _, c := range changes {
 		b.watches.Follow(c)
 	}
-	if old == nil || new.Upgraded(old) || slices.ContainsFunc(changes, changesPolicy) {
+	if old == nil || new.Upgraded(old) || slices.ContainsFunc(changes, changesSettings) {
 		b.opts.Host.PoliciesChanged()
 	}
 	if f := b.onChange.Load(); f != nil {
@@ -33,9 +33,10 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	}
 }
 
-func changesPolicy(c meta.Change) bool {
+// changesSettings reports whether c is the change of a policy, or an alteration.
+func changesSettings(c meta.Change) bool {
 	_, ok := c.Entity().(*meta.Policy)
-	return ok
+	return ok || c.Alters()
 }
 
 // takeEffect updates everything that this node derives from the metadata. It returns the

@@ -20,6 +20,8 @@ import (
 // Client is the connection behind an Access.
 type Client interface {
 	Origin() (address, protocol string)
+	// Application returns what all connections of the client have in their names, and the name of this one.
+	Application() (application, connection string)
 }
 
 // AuditAs names the client that the audit trail shows for a's changes and refusals. It must precede

@@ -189,6 +189,7 @@ type Broker struct {
 	turns    queue.Turns
 	onChange atomic.Pointer[func(*meta.State, []meta.Change)]
 
+	declarers   declarers
 	streamCache *stream.Cache // shared by the streams that this node leads
 
 	// mu is held while a new state is applied. Readers hold it to see a state and engines that

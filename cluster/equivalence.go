@@ -18,23 +18,27 @@ import (
 // alternateExchange is the argument that names where an exchange sends what it cannot route.
 const alternateExchange = "alternate-exchange"
 
-// checkExchangeEquivalence compares the declare s with the exchange that exists. former is set if s
-// has former arguments of x.
-func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) (former bool, _ error) {
+// checkExchangeEquivalence compares the declare s with the exchange that exists. former is as for
+// matchAny.
+func checkExchangeEquivalence(x *meta.Exchange, s *ExchangeSpec) (former int, _ error) {
 	r := resource{kindExchange, x.Name, x.VHost}
 	if x.Type != s.Type {
-		return false, errInequivalent("type", r, "'"+s.Type+"'", "'"+x.Type+"'")
+		return present, errInequivalent("type", r, "'"+s.Type+"'", "'"+x.Type+"'")
 	}
 	if err := cmp.Or(compareFlag("durable", r, s.Durable, x.Durable),
 		compareFlag("auto_delete", r, s.AutoDelete, x.AutoDelete),
 		compareFlag("internal", r, s.Internal, x.Internal)); err != nil {
-		return false, err
+		return present, err
 	}
 	return matchAny(r, x.Arguments, x.Former, func(stored wire.Table) error { return compareExchangeArguments(x, s, stored) })
 }
 
-// matchAny returns the error of compare for the present arguments of r, unless it accepts former ones.
-func matchAny(r resource, present []byte, former [][]byte, compare func(stored wire.Table) error) (isFormer bool, _ error) {
+// present stands for the present arguments, in place of an index of former ones.
+const present = -1
+
+// matchAny returns which arguments of r compare accepts. If it accepts none, the error is that for the
+// present ones.
+func matchAny(r resource, arguments []byte, former [][]byte, compare func(stored wire.Table) error) (index int, _ error) {
 	mismatch := func(encoded []byte) error {
 		stored, err := storedArguments(encoded, r)
 		if err != nil {
@@ -42,11 +46,14 @@ func matchAny(r resource, present []byte, former [][]byte, compare func(stored w
 		}
 		return compare(stored)
 	}
-	err := mismatch(present)
-	if err != nil && slices.ContainsFunc(former, func(f []byte) bool { return mismatch(f) == nil }) {
-		return true, nil
+	err := mismatch(arguments)
+	if err == nil {
+		return present, nil
 	}
-	return false, err
+	if i := slices.IndexFunc(former, func(f []byte) bool { return mismatch(f) == nil }); i >= 0 {
+		return i, nil
+	}
+	return present, err
 }
 
 func compareExchangeArguments(x *meta.Exchange, s *ExchangeSpec, current wire.Table) error {
@@ -71,15 +78,15 @@ func compareExchangeArguments(x *meta.Exchange, s *ExchangeSpec, current wire.Ta
 var typeArguments = map[string]string{exchange.Delayed: exchange.DelayedTypeArgument, exchange.Upstream: exchange.MaxHopsArgument}
 
 // checkQueueEquivalence compares the declare s, from the connection that owner names, with the
-// queue that exists. former is set if s has former arguments of q.
-func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) (former bool, _ error) {
+// queue that exists. former is as for matchAny.
+func checkQueueEquivalence(q *meta.Queue, s *QueueSpec, owner connection) (former int, _ error) {
 	r := resource{kindQueue, q.Name, q.VHost}
 	if q.Exclusive != s.Exclusive || q.Exclusive && !owner.owns(q) {
-		return false, errLocked(r)
+		return present, errLocked(r)
 	}
 	if err := cmp.Or(compareFlag("durable", r, s.Durable && !s.Exclusive, q.Durable),
 		compareFlag("auto_delete", r, s.AutoDelete, q.AutoDelete)); err != nil {
-		return false, err
+		return present, err
 	}
 	return matchAny(r, q.Arguments, q.Former, func(stored wire.Table) error { return compareQueueArguments(q, s, stored) })
 }
@@ -167,16 +174,4 @@ func plainTerm(v wire.Value) string {
 		return v.Str
 	}
 	return wire.ErlangTerm(v)
-}
-
-// redeclareQueue checks the declare s of a queue that exists.
-func (a *Access) redeclareQueue(q *meta.Queue, s *QueueSpec) error {
-	_, err := checkQueueEquivalence(q, s, a.conn)
-	return err
-}
-
-// redeclareExchange checks the declare s of an exchange that exists.
-func (a *Access) redeclareExchange(x *meta.Exchange, s *ExchangeSpec) error {
-	_, err := checkExchangeEquivalence(x, s)
-	return err
 }

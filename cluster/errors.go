@@ -62,6 +62,10 @@ func errInequivalent(field string, r resource, received, current string) error {
 	return errBadArgument(field, "inequivalent arg '%s' for %s: received %s but current is %s", field, r, received, current)
 }
 
+func errArgumentsChanged(r resource) error {
+	return errPrecondition("the arguments of %s have changed meanwhile, so nothing was done", r)
+}
+
 var errDefaultExchange = errAccessRefused("operation not permitted on the default exchange")
 
 // errNotAllowed refuses connection.open.
@@ -89,7 +93,7 @@ func clientError(err error, r resource) error {
 		case errors.Is(err, meta.ErrExchangeInUse):
 			return errPrecondition("%s in use", resource{kindExchange, name.Name, name.VHost})
 		case errors.Is(err, meta.ErrArgumentsChanged):
-			return errPrecondition("the arguments of %s have changed meanwhile", r)
+			return errArgumentsChanged(r)
 		case errors.Is(err, meta.ErrNoVHost):
 			return wire.Errorf(wire.InternalError, "vhost '%s' is down", name.Name)
 		}

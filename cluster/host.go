@@ -22,7 +22,8 @@ type Host interface {
 	// and with an error if it was removed while unreachable. The caller must then close the Broker.
 	// Removed may be called more than once and must not block.
 	Removed(error)
-	// PoliciesChanged is called after a change of policies has taken effect. It must not block.
+	// PoliciesChanged is called after a change of policies or arguments has taken effect. It must not
+	// block.
 	PoliciesChanged()
 	// Needed returns the reason why a node that is down cannot be removed now, or "".
 	Needed(ctx context.Context, node string) string

@@ -55,7 +55,11 @@ func (rs *Records) keepBooks(e *engine, o *queue.Options) {
 			known = append(known, new(lossSource))
 		}
 		if known[i].set != set {
-			known[i] = &lossSource{how, set, explainLoss(rs.applying.Load(), e.def, set, how)}
+			s, q := rs.applying.Load(), *e.def
+			if now := s.QueueByID(q.ID); now != nil { // it may have been altered
+				q.Arguments = now.Arguments
+			}
+			known[i] = &lossSource{how, set, explainLoss(s, &q, set, how)}
 		}
 		return known[i]
 	}

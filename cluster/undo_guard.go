@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -100,10 +101,15 @@ func (g *UndoGuards) plan(c SettingsChange) (begin, end []meta.Command) {
 
 // queues returns the queues that c may affect. One that is missing is nil.
 func (c SettingsChange) queues(s *meta.State) (list []*meta.Queue) {
-	if c.Types == nil {
+	names := maps.Keys(c.Types)
+	switch {
+	case c.Types != nil:
+	case c.Arguments != nil && len(c.Policies)+len(c.Deleted) == 0 && c.Merge == nil && !c.Defaults:
+		names = maps.Keys(c.Arguments)
+	default:
 		return slices.Collect(s.QueuesIn(c.VHost))
 	}
-	for name := range c.Types {
+	for name := range names {
 		list = append(list, s.Queue(c.VHost, name))
 	}
 	return list

@@ -28,17 +28,21 @@ func (a *Access) Revive(shelf *meta.Queue) error {
 	if err != nil {
 		return err
 	}
-	if kind := shelf.StorageType(); declaredType(args) != kind { // it has been converted
-		args = args.Set(argQueueType, wire.String(kind))
-	}
+	args = ArgumentsOfType(shelf.StorageType(), args) // it may have been converted
 	_, err = a.DeclareQueue(QueueSpec{Name: was.Name, Durable: shelf.Durable, Arguments: args, Classic: true, Unchecked: true})
-	return err
+	if err != nil {
+		return err
+	}
+	return a.RestoreFormer(was.Name, false, shelf.Arguments, shelf.Former)
 }
 
 func (a *Access) reviveExchange(x *meta.Exchange, replicated bool) error {
 	args, _ := wire.ParseTable(x.Arguments) // checked when it was declared
 	err := a.DeclareExchange(ExchangeSpec{Name: x.Name, Type: x.Type, Durable: x.Durable, Internal: x.Internal, Arguments: args})
 	if err != nil {
+		return err
+	}
+	if err := a.RestoreFormer(x.Name, true, x.Arguments, x.Former); err != nil {
 		return err
 	}
 	if store := a.State().AnyQueue(a.vhost, x.StoreName()); store != nil && store.Group == 0 && replicated {

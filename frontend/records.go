@@ -1,6 +1,8 @@
 package frontend
 
 import (
+	"fmt"
+
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/history"
@@ -38,6 +40,12 @@ func (s *Server) Recorders() map[string]records.Stats {
 
 // Origin implements cluster.Client.
 func (c *Conn) Origin() (address, protocol string) { return c.Peer.String(), c.names.Title }
+
+// Application implements cluster.Client.
+func (c *Conn) Application() (application, connection string) {
+	connection = fmt.Sprintf("%.100s", c.Name)
+	return ApplicationName(connection), connection
+}
 
 // auditRefusal records a login that the front end refuses. Broker.Login records its own refusals.
 func (c *Conn) auditRefusal(user string, cause error) {

@@ -89,13 +89,15 @@ func (p *Publisher) describe(c meta.Change) []description {
 	return nil
 }
 
-// lifeEvent is what.created or what.deleted. There is no event for a replaced entity.
+// lifeEvent is what.created, what.deleted or what.altered. Other changes of an entity have no event.
 func lifeEvent(what string, c meta.Change, headers wire.Table) []description {
 	switch {
 	case c.Created():
 		return []description{{what + ".created", headers}}
 	case c.Deleted():
 		return []description{{what + ".deleted", headers}}
+	case c.Alters():
+		return []description{{what + ".altered", headers}}
 	}
 	return nil
 }

@@ -1,6 +1,9 @@
 package meta
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/cespare/xxhash/v2"
 
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
@@ -16,6 +19,24 @@ func ArgumentsDigest(arguments []byte, former [][]byte) uint64 {
 		h = h.bytes(f)
 	}
 	return xxhash.Sum64(h) | 1
+}
+
+// Alters reports whether c gives an exchange, or a queue that a client has declared, other present or
+// former arguments.
+func (c Change) Alters() bool {
+	switch is := c.After.(type) {
+	case *Queue:
+		was, _ := c.Before.(*Queue)
+		return was != nil && is.Role() == RoleOrdinary && !is.Hidden() && differ(was.Arguments, is.Arguments, was.Former, is.Former)
+	case *Exchange:
+		was, _ := c.Before.(*Exchange)
+		return was != nil && differ(was.Arguments, is.Arguments, was.Former, is.Former)
+	}
+	return false
+}
+
+func differ(a, b []byte, formerA, formerB [][]byte) bool {
+	return !bytes.Equal(a, b) || !slices.EqualFunc(formerA, formerB, bytes.Equal)
 }
 
 // SetQueueArguments replaces the present and the former arguments of a queue. Only those that a

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -65,6 +66,14 @@ func describeTopology(before *meta.State, c meta.Command, created bool) Entry {
 		}
 	case meta.DeleteExchange:
 		return ofExchange(Delete, "DeleteExchange", before.Exchange(c.VHost, c.Name), "")
+	case meta.SetQueueArguments:
+		if q := before.QueueByID(c.ID); q != nil && q.Role() == meta.RoleOrdinary {
+			return ofQueue(Change, "AlterArguments", q, alteration("queue", q.Arguments, c.Arguments, len(c.Former)))
+		}
+	case meta.SetExchangeArguments:
+		if x := before.Exchange(c.VHost, c.Name); x != nil {
+			return ofExchange(Change, "AlterArguments", x, alteration("exchange", x.Arguments, c.Arguments, len(c.Former)))
+		}
 	case meta.Bind:
 		if created {
 			return ofBinding(before, "DeclareBinding", &c.Binding)
@@ -75,6 +84,31 @@ func describeTopology(before *meta.State, c meta.Command, created bool) Entry {
 		}
 	}
 	return Entry{}
+}
+
+// alteration describes how the arguments of an object change.
+func alteration(kind string, before, after []byte, former int) string {
+	was, _ := wire.ParseTable(before) // validated before they were stored
+	is, _ := wire.ParseTable(after)
+	parts := []string{kind}
+	for _, f := range is {
+		if old, ok := was.Get(f.Name); !ok || !old.Equal(f.Value) {
+			parts = append(parts, fmt.Sprintf("%s=%.300s", f.Name, valueText(f.Value)))
+		}
+	}
+	for _, f := range was {
+		if _, ok := is.Get(f.Name); !ok {
+			parts = append(parts, "without "+f.Name)
+		}
+	}
+	return fmt.Sprintf("%s, accepts %d former", strings.Join(parts, ", "), former)
+}
+
+func valueText(v wire.Value) string {
+	if v.Kind == wire.KindString {
+		return "'" + v.Str + "'"
+	}
+	return wire.ErlangTerm(v)
 }
 
 // maxQueuesOf bounds QueuesOf, whose entries must all fit the buffer of a Trail at once.

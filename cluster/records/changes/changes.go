@@ -18,6 +18,7 @@ type Kind uint8
 const (
 	Unbound    Kind = iota // a deleted Binding
 	Deleted                // a deleted Queue or Exchange, with only its name
+	Altered                // a Queue or Exchange, with only its name and arguments
 	Policies               // a Policy
 	Rights                 // a Permission or TopicPermission
 	Logins                 // a User, with only its name, who was deleted or has a new password; in no vhost
@@ -28,8 +29,8 @@ const (
 	maxAge = 24 * time.Hour
 	// A lane holds up to perLane changes. Beyond inAll, the longest lane loses its oldest.
 	perLane, inAll = 64, 4096
-	// maxText is the size in bytes beyond which a policy, a permission or the arguments of a binding
-	// are not remembered.
+	// maxText is the size in bytes beyond which a policy, a permission or arguments are not
+	// remembered.
 	maxText = 2 << 10
 )
 
@@ -59,7 +60,7 @@ func (l *Log) Follow(before *meta.State, list []meta.Change) {
 	defer l.mu.Unlock()
 	for _, c := range list {
 		if at, kept, ok := essence(before, c); ok {
-			l.add(at, Change{Change: kept, Time: time.Now(), Abridged: textSize(c.Before) > maxText})
+			l.add(at, Change{Change: kept, Time: time.Now(), Abridged: at.kind == Unbound && textSize(c.Before) > maxText})
 		}
 	}
 	for _, c := range list {
@@ -141,9 +142,17 @@ func essence(before *meta.State, c meta.Change) (_ lane, kept meta.Change, ok bo
 		if c.Deleted() && shared(e) {
 			return lane{e.VHost, Deleted}, as(c, &meta.Queue{Name: e.Name}), true
 		}
+		if was, _ := c.Before.(*meta.Queue); c.Alters() {
+			c.Before, c.After = &meta.Queue{Name: e.Name, Arguments: was.Arguments}, &meta.Queue{Name: e.Name, Arguments: e.Arguments}
+			return lane{e.VHost, Altered}, c, fits(c)
+		}
 	case *meta.Exchange:
 		if c.Deleted() {
 			return lane{e.VHost, Deleted}, as(c, &meta.Exchange{Name: e.Name}), true
+		}
+		if was, _ := c.Before.(*meta.Exchange); c.Alters() {
+			c.Before, c.After = &meta.Exchange{Name: e.Name, Arguments: was.Arguments}, &meta.Exchange{Name: e.Name, Arguments: e.Arguments}
+			return lane{e.VHost, Altered}, c, fits(c)
 		}
 	case *meta.Policy:
 		return lane{e.VHost, Policies}, c, fits(c)
@@ -180,7 +189,7 @@ func as(c meta.Change, e meta.Entity) meta.Change {
 	return c
 }
 
-// fits reports whether a policy or permission has really changed, and is small enough.
+// fits reports whether a policy, a permission or arguments have really changed, and are small enough.
 func fits(c meta.Change) bool {
 	return max(textSize(c.Before), textSize(c.After)) <= maxText && !reflect.DeepEqual(c.Before, c.After)
 }
@@ -188,6 +197,10 @@ func fits(c meta.Change) bool {
 func textSize(e meta.Entity) int {
 	switch e := e.(type) {
 	case *meta.Binding:
+		return len(e.Arguments)
+	case *meta.Queue:
+		return len(e.Arguments)
+	case *meta.Exchange:
 		return len(e.Arguments)
 	case *meta.Policy:
 		return len(e.Name) + len(e.Pattern) + len(e.Definition)
