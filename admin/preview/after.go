@@ -10,13 +10,13 @@ import (
 // VHost is a virtual host as a change will leave it. One goroutine may use it.
 type VHost struct {
 	c         *comparison
-	exchanges map[string]*meta.Exchange // that are created, or nil if deleted
+	exchanges map[string]*meta.Exchange // that are created or altered, or nil if deleted
 }
 
 // After returns the vhost of a change. It asks no other node.
 func (c Cluster) After(change *Change) *VHost {
 	v := &VHost{c.compare(context.Background(), change), map[string]*meta.Exchange{}}
-	for _, x := range v.c.Creates.Exchanges {
+	for _, x := range v.c.andAltered(v.c.Creates).Exchanges {
 		v.exchanges[x.Name] = x
 	}
 	for _, x := range v.c.Deletes.Exchanges {

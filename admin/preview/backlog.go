@@ -38,7 +38,7 @@ type stage struct {
 // backlog is a queue during a change.
 type backlog struct {
 	*meta.Queue
-	next           *meta.Queue // with the type that it gets
+	next           *meta.Queue // with the type and the arguments that it gets
 	was, will      *side
 	stages         []stage // from first to last; only one if its limits stay
 	moved, deleted bool
@@ -78,8 +78,10 @@ func (c *comparison) newBacklog(name string) *backlog {
 	return b
 }
 
-// converted returns q with the type that the change asks for, itself or by a policy.
+// converted returns q with the type that the change asks for, itself or by a policy, and with its
+// new arguments.
 func (c *comparison) converted(q *meta.Queue) *meta.Queue {
+	q = c.altered.queue(q)
 	if kind := c.Types[q.Name]; kind != "" {
 		return ofType(q, kind)
 	}
@@ -105,7 +107,7 @@ func (c *comparison) stagesOf(b *backlog) (stages []stage) {
 		case p.set == c.before && kind == b.Type:
 			s = b.was
 		case p.set != c.after || kind != b.next.Type:
-			s = resolveQueue(ofType(b.Queue, kind), p.set, *cmp.Or(c.Rules, &c.rules))
+			s = resolveQueue(ofType(b.next, kind), p.set, *cmp.Or(c.Rules, &c.rules))
 		}
 		l := limitsOf(&s.set)
 		stages = append(stages, stage{p.taken | more, l})

@@ -18,6 +18,7 @@ type Change struct {
 	Put, Drop []*meta.Policy
 	// A new queue without a type gets the default one.
 	Creates, Deletes Topology
+	Alters           Topology          // existing queues and exchanges, with their new arguments
 	Types            map[string]string // conversions: the new type by queue
 	Moved            map[string]Moved  // by queue
 	Parameters       []meta.Parameter  // that are put

@@ -23,6 +23,7 @@ type comparison struct {
 	offered          *policy.Set // only the policies that are put
 	interim          func() *interim
 	created, deleted map[string]*meta.Queue
+	altered          alterations
 	reroutes         bool // bindings or alternate exchanges may change
 	routes           routes
 	backlogs         map[string]*backlog // those that messages may leave or enter
@@ -50,6 +51,7 @@ func (c Cluster) compare(ctx context.Context, change *Change) *comparison {
 	for _, q := range v.Deletes.Queues {
 		v.deleted[q.Name] = q
 	}
+	v.altered = alterationsOf(v.Alters)
 	v.reroutes = !v.Creates.empty() || !v.Deletes.empty()
 	v.routes = v.newRoutes()
 	v.counts = sync.OnceValue(func() map[uint64]*adminv1.Queue {
@@ -97,7 +99,9 @@ func (c *comparison) run(report func(*effect)) (discarded uint64) {
 func (c *comparison) concerned() (names []string) {
 	if c.policySteps() == 0 && !c.reroutes && len(c.Moved) == 0 {
 		// Converting many queues one by one must not look at all others each time.
-		names = slices.DeleteFunc(slices.Sorted(maps.Keys(c.Types)), func(name string) bool { return c.find(name) == nil })
+		names = slices.AppendSeq(slices.Collect(maps.Keys(c.Types)), maps.Keys(c.altered.queues))
+		slices.Sort(names)
+		names = slices.DeleteFunc(slices.Compact(names), func(name string) bool { return c.find(name) == nil })
 		if !slices.ContainsFunc(names, func(name string) bool { return c.backlog(name).varies() }) {
 			return names
 		}

@@ -1,6 +1,6 @@
 // Package preview works out what a change does to queues and exchanges, and how many of their
-// messages it discards. Policies, imports, conversions, upgrades and migrations all ask it. It
-// resolves settings by package policy, routes by package routing, and changes nothing.
+// messages it discards. Policies, alterations, imports, conversions, upgrades and migrations all
+// ask it. It resolves settings by package policy, routes by package routing, and changes nothing.
 //
 // It reads the figures of queues, but no messages. So a count is exact only if it depends neither on
 // the keys, headers, sizes and past of single messages, nor on consumers, nor on timing. Otherwise it

@@ -138,7 +138,8 @@ func (c Cluster) downgradeWarning() string {
 // endsDowngrade reports whether a change stores something that the oldest reader does not know.
 func (c Cluster) endsDowngrade(change *Change) bool {
 	closes := c.state.WouldClose
-	return slices.ContainsFunc(change.Put, func(p *meta.Policy) bool { return closes(meta.PutPolicy{Policy: *p}) }) ||
+	return change.altersTooNew(c.state) ||
+		slices.ContainsFunc(change.Put, func(p *meta.Policy) bool { return closes(meta.PutPolicy{Policy: *p}) }) ||
 		slices.ContainsFunc(change.Parameters, func(p meta.Parameter) bool { return closes(meta.PutParameter{Parameter: p}) }) ||
 		slices.ContainsFunc(change.Creates.Queues, func(q *meta.Queue) bool { return closes(meta.DeclareQueue{Queue: *q}) }) ||
 		slices.ContainsFunc(change.Creates.Exchanges, func(x *meta.Exchange) bool { return closes(meta.DeclareExchange{Exchange: *x}) })

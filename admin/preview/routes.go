@@ -56,12 +56,16 @@ func (c *comparison) newRoutes() routes {
 	}
 	before := with(Topology{}, Topology{})
 	least, most, after := before, before, before
+	if len(c.Alters.Exchanges) > 0 {
+		least = with(c.andAltered(Topology{}), Topology{})
+		most, after = least, least
+	}
 	if !c.Creates.empty() {
-		most = with(c.Creates, Topology{})
+		most = with(c.andAltered(c.Creates), Topology{})
 		after = most
 	}
 	if !c.Deletes.empty() {
-		least, after = with(Topology{}, c.Deletes), with(c.Creates, c.Deletes)
+		least, after = with(c.andAltered(Topology{}), c.Deletes), with(c.andAltered(c.Creates), c.Deletes)
 	}
 	only := func(set *policy.Set) func(string) []policyStage {
 		return func(string) []policyStage { return []policyStage{{set: set}} }

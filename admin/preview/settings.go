@@ -49,7 +49,7 @@ func resolve(by func(wire.Table, policy.Effective) (policy.Settings, policy.Orig
 	s := &side{e, set, e.Definition()}
 	for _, f := range args {
 		if key := policy.KeyOfArgument(f.Name); origins[key].Source == policy.Argument {
-			if s.values[key] = f.Value.Int; f.Value.Kind == wire.KindString {
+			if s.values[key] = f.Value.ByValue().Int; f.Value.Kind == wire.KindString {
 				s.values[key] = f.Value.Str
 			}
 		}
@@ -78,7 +78,7 @@ func leading(e policy.Effective) []policy.Origin {
 
 // exchanges reports the effects on exchanges, and notes whether they change routes.
 func (c *comparison) exchanges(report func(*effect)) {
-	if c.policySteps() == 0 && c.Deletes.empty() {
+	if c.policySteps() == 0 && c.Deletes.empty() && len(c.Alters.Exchanges) == 0 {
 		return
 	}
 	deleted := map[string]bool{}
@@ -90,13 +90,13 @@ func (c *comparison) exchanges(report func(*effect)) {
 			return
 		}
 		e := &effect{Effect: &adminv1.Effect{Vhost: x.VHost, Kind: "exchange", Name: x.Name}}
-		was, will, offered := resolveExchange(x, c.before), resolveExchange(x, c.after), c.offered.ForExchange(x.Name, x.Type)
+		was, will, offered := resolveExchange(x, c.before), resolveExchange(c.altered.exchange(x), c.after), c.offered.ForExchange(x.Name, x.Type)
 		switch store := c.delayStore(x); {
 		case store != nil && (deleted[x.Name] || c.autoDeletes(x)):
 			e.changed, e.Uncounted = true, true
 			e.say(false, "is deleted")
 			c.deletes(e, store)
-		case len(was.Values)+len(will.Values)+len(offered.Values) > 0:
+		case len(was.Values)+len(will.Values)+len(offered.Values) > 0, c.altered.exchanges[x.Name] != nil:
 			e.compare(was, will, offered)
 			c.reroutes = c.reroutes || len(e.says) > 0
 		}
