@@ -92,7 +92,7 @@ func (f *follower) obsolete(own *meta.State) []meta.Entity {
 		case *meta.Queue:
 			return its.ID <= known
 		case *meta.Exchange:
-			return same(own, its)
+			return same(own, its) || f.altered(own.(*meta.Exchange), its)
 		}
 		return true
 	})
@@ -175,13 +175,35 @@ func (f *follower) put(ctx context.Context, e meta.Entity) error {
 	propose := func(c meta.Command) error { return f.propose(ctx, c) }
 	if q, ok := e.(*meta.Queue); ok {
 		if own := f.s.broker.State().AnyQueue(q.VHost, q.Name); own != nil {
-			if err := propose(meta.SetQueueArguments{ID: own.ID, Arguments: q.Arguments}); err != nil {
+			if err := propose(meta.SetQueueArguments{ID: own.ID, Arguments: q.Arguments, Former: q.Former}); err != nil {
 				return err
 			}
 			return propose(meta.PauseQueue{ID: own.ID, Paused: q.Paused})
 		}
 	}
+	if x, ok := e.(*meta.Exchange); ok {
+		if own := f.s.broker.State().Exchange(x.VHost, x.Name); own != nil && f.altered(own, x) {
+			return propose(meta.SetExchangeArguments{VHost: x.VHost, Name: x.Name, Arguments: x.Arguments, Former: x.Former,
+				Replaces: meta.ArgumentsDigest(own.Arguments, own.Former)})
+		}
+	}
 	return f.s.create(ctx, e, copiesOf(f.defs, e), propose)
+}
+
+// altered reports whether the copy own gets the arguments of the primary's exchange in place.
+//
+// An exchange has no ID, so the primary may also have declared it anew. That comes to the same, but the
+// command would end the possibility of a downgrade here. While there is one, it takes a sign that the
+// primary has altered the exchange. Without such a sign, the copy has no messages to lose.
+func (f *follower) altered(own, its *meta.Exchange) bool {
+	twin := *own
+	twin.Arguments, twin.Former = its.Arguments, its.Former
+	if !same(&twin, its) || !cluster.DifferOnlyInAlterable(own.Arguments, its.Arguments) {
+		return false
+	}
+	stores := f.defs.Stores(its)
+	copied := len(stores) > 0 && stores[0].ID <= f.pair.Known
+	return f.s.broker.State().MayStore(meta.FeatureAltering) || len(its.Former) > 0 || copied
 }
 
 // create stores a definition of another cluster. An exchange needs its stores there.

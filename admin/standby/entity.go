@@ -22,9 +22,9 @@ func essence(entity meta.Entity) any {
 		v.ID, v.Policies = 0, cmp.Or(v.Policies, meta.PoliciesMerged)
 		return v
 	case *meta.Exchange:
-		return []any{e.Type, e.Durable, e.AutoDelete, e.Internal, string(e.Arguments), e.Leader == "", e.Sequencer == ""}
+		return []any{e.Type, e.Durable, e.AutoDelete, e.Internal, meta.ArgumentsDigest(e.Arguments, e.Former), e.Leader == "", e.Sequencer == ""}
 	case *meta.Queue:
-		return []any{string(e.Arguments), e.Paused}
+		return []any{meta.ArgumentsDigest(e.Arguments, e.Former), e.Paused}
 	case *meta.Binding: // its name has all
 		return nil
 	}
