@@ -91,6 +91,11 @@ func (svc *backupService) ListBackup(r *adminv1.ListBackupRequest, stream grpc.S
 			return err
 		}
 	}
+	for _, saved := range savedFormer(s, r.GetVhost()) { // one by one, because each may be large
+		if err := stream.Send(&adminv1.ListBackupResponse{Former: saved}); err != nil {
+			return err
+		}
+	}
 	for part := range slices.Chunk(queues, backupQueues) {
 		out := &adminv1.ListBackupResponse{}
 		for _, q := range part {

@@ -116,6 +116,7 @@ var statusCodes = []struct {
 	{meta.ErrNoParameter, codes.NotFound},
 	{meta.ErrNoNode, codes.NotFound},
 	{meta.ErrExchangeInUse, codes.FailedPrecondition},
+	{meta.ErrArgumentsChanged, codes.FailedPrecondition},
 	{meta.ErrVHostProtected, codes.FailedPrecondition},
 	{meta.ErrNodeInUse, codes.FailedPrecondition},
 	{meta.ErrNodeNameTaken, codes.AlreadyExists},

@@ -116,6 +116,9 @@ var rules = map[string]rule{
 	prefix + "QueueService/ReleaseMessage":      {tag: management, free: administrator, change: true},
 	prefix + "QueueService/MoveMessage":         {tag: management, free: administrator, change: true},
 
+	prefix + "AlterationService/AlterArguments":      {tag: management, free: administrator, change: true},
+	prefix + "AlterationService/ListFormerArguments": {tag: management, free: monitoring},
+
 	prefix + "UndoService/ListKept":    {tag: management, free: administrator},
 	prefix + "UndoService/RestoreKept": {tag: management, free: administrator, change: true},
 	prefix + "UndoService/EraseKept":   {tag: management, free: administrator, change: true},
@@ -200,6 +203,8 @@ var rules = map[string]rule{
 	prefix + "BackupService/BeginRestore":  {tag: administrator, change: true},
 	prefix + "BackupService/FinishRestore": {tag: administrator, change: true},
 	prefix + "BackupService/RestoreQueue":  {tag: administrator, change: true},
+
+	prefix + "BackupService/RestoreFormerArguments": {tag: administrator, change: true},
 
 	prefix + "DiagnosticService/CollectSupport": {tag: administrator, change: true}, // it leaves a record
 	prefix + "DiagnosticService/GetProfile":     {tag: administrator},

@@ -16,6 +16,7 @@ import (
 // Each embeds the generated Unsafe interface instead of the Unimplemented struct, so that a missing
 // method is a compile error. PeerServices copies them, so they hold changing state only by pointer.
 type services struct {
+	alteration alterationService
 	backup     backupService
 	binding    bindingService
 	channel    channelService
@@ -56,6 +57,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	lister := &queueLister{broker: o.Broker, started: sm.started, meter: sm.meter}
 	dep := &departures{broker: o.Broker, amqp: o.AMQP, log: o.Logger, members: &s.member}
 
+	s.alteration = alterationService{broker: o.Broker, peers: others, previews: &s.preview}
 	s.backup = backupService{broker: o.Broker, peers: others, definitions: &s.definition, pair: o.Standby,
 		turns: newBackupTurns(o.Standby.Memory())}
 	s.binding = bindingService{broker: o.Broker}
@@ -98,6 +100,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 
 func (s *services) register(r grpc.ServiceRegistrar) {
 	r = wrapped{ServiceRegistrar: r, around: guard}
+	adminv1.RegisterAlterationServiceServer(r, &s.alteration)
 	adminv1.RegisterBackupServiceServer(r, &s.backup)
 	adminv1.RegisterBindingServiceServer(r, &s.binding)
 	adminv1.RegisterChannelServiceServer(r, &s.channel)

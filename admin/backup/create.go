@@ -61,6 +61,7 @@ type creation struct {
 	number   int   // of files of messages
 	before   map[uint64]*Queue
 	linked   map[string]bool // files shared with the base backup
+	former   []*adminv1.SavedFormerArguments
 	pace     func(bytes int) error
 	progress Progress
 	patience time.Duration // for the next queue that is unavailable
@@ -182,6 +183,9 @@ func (c *creation) run(ctx context.Context) error {
 	if err := c.files.write(definitionsFile, bytes.NewReader(definitions)); err != nil {
 		return err
 	}
+	if err := c.writeFormer(); err != nil {
+		return err
+	}
 	info, err := json.MarshalIndent(c.info, "", "  ")
 	if err != nil {
 		return err
@@ -281,6 +285,9 @@ func (c *creation) list(ctx context.Context) (definitions []byte, queues []*admi
 		c.info.Origin.learn(part)
 		definitions = append(definitions, part.GetDefinitions()...)
 		queues = append(queues, part.GetQueues()...)
+		if saved := part.GetFormer(); saved != nil {
+			c.former = append(c.former, saved)
+		}
 	}
 }
 

@@ -30,7 +30,7 @@ func clearLeftover(folder Folder, warn func(string)) error {
 	}
 	foreign := func(name string) bool {
 		temporary := name != sumsFile && strings.HasPrefix(name, sumsFile)
-		return !temporary && !slices.Contains([]string{messagesDir, queuesFile, definitionsFile, infoFile}, name)
+		return !temporary && !slices.Contains([]string{messagesDir, queuesFile, definitionsFile, formerFile, infoFile}, name)
 	}
 	messages, err := namesIn(folder.Sub(messagesDir))
 	if err != nil {

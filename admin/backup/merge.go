@@ -37,6 +37,9 @@ func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, s *Se
 		err = r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: data})
 	}
 	if err == nil {
+		err = r.restoreFormer(ctx, s.selects)
+	}
+	if err == nil {
 		err = r.fillInOrder(ctx, func(q *Queue) bool { return s.Filled[q.ID] })
 	}
 	return r.progress, err

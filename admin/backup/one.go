@@ -29,6 +29,9 @@ func (b *Backup) RestoreQueue(ctx context.Context, conn grpc.ClientConnInterface
 		declaration["name"], _ = json.Marshal(to) // a string always encodes
 		err = r.loadOne(ctx, "queues", declaration)
 	}
+	if err == nil && missing && to == name {
+		err = r.restoreFormer(ctx, func(saved *adminv1.SavedFormerArguments) bool { return !saved.Exchange && saved.Name == name })
+	}
 	if err != nil {
 		return r.progress, err
 	}

@@ -233,7 +233,10 @@ func (r *restoration) define(ctx context.Context) error {
 		return err
 	}
 	request.Definitions = data
-	return r.load(ctx, request)
+	if err := r.load(ctx, request); err != nil {
+		return err
+	}
+	return r.restoreFormer(ctx, func(*adminv1.SavedFormerArguments) bool { return true })
 }
 
 func (r *restoration) load(ctx context.Context, request *adminv1.ImportDefinitionsRequest) error {

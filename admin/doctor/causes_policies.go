@@ -103,12 +103,17 @@ func (f *causeFinder) ofSettings(vhost, name string, keys []string) causeList {
 	}
 	q := cmp.Or(f.broker.State().Queue(vhost, name), new(meta.Queue))
 	effective := func(s *policy.Set) policy.Effective { return s.ForQueue(name, q.Type) }
-	return f.policiesOf(vhost).affecting(governed{"queue '" + name + "'", q.Arguments, effective, policy.QueueSettings}, keys)
+	return f.affecting(vhost, governed{"queue '" + name + "'", q.Arguments, effective, policy.QueueSettings}, keys)
 }
 
 // ofAlternate returns the changes of an exchange's alternate exchange.
 func (f *causeFinder) ofAlternate(x *meta.Exchange) causeList {
 	effective := func(s *policy.Set) policy.Effective { return s.ForExchange(x.Name, x.Type) }
 	g := governed{"exchange '" + x.Name + "'", x.Arguments, effective, policy.ExchangeSettings}
-	return f.policiesOf(x.VHost).affecting(g, []string{"alternate-exchange"})
+	return f.affecting(x.VHost, g, []string{"alternate-exchange"})
+}
+
+// affecting returns the changes of policies and arguments that concern some keys of g.
+func (f *causeFinder) affecting(vhost string, g governed, keys []string) causeList {
+	return append(f.policiesOf(vhost).affecting(g, keys), f.ofArguments(vhost, g.title, keys)...)
 }

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -97,6 +98,11 @@ func merge[S sign, K comparable](list []S, gap time.Duration, key func(S) K, add
 		}
 	}
 	return merged
+}
+
+// MergeSeries is merge for series that no pause ends.
+func MergeSeries[S sign, K comparable](list []S, key func(S) K, add func(sum, earlier S)) []S {
+	return merge(list, math.MaxInt64, key, add)
 }
 
 // continues is goesOn for a sign.

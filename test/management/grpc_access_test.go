@@ -102,6 +102,8 @@ var needs = map[string]string{
 	"ExchangeService":   "management+vhost", "ExchangeService.ListExchanges": "management+vhost|monitoring", "ExchangeService.GetExchange": "management+vhost|monitoring",
 	"LossService": "management+vhost|monitoring",
 
+	"AlterationService": "management+vhost", "AlterationService.ListFormerArguments": "management+vhost|monitoring",
+
 	"QueueService": "management+vhost", "QueueService.ListQueues": "management+vhost|monitoring", "QueueService.GetQueue": "management+vhost|monitoring",
 	"QueueService.MoveQueue": "administrator", "QueueService.ConvertQueue": "administrator", "ExchangeService.ConvertExchange": "administrator",
 	"QueueService.CountPublishers": "monitoring",

@@ -50,6 +50,8 @@ const tenant = "tenant" // a vhost, and a user
 
 var someArguments = wire.Table{}.Set("colour", wire.String("red")).Encode()
 
+var someFormer = [][]byte{wire.Table{}.Set("colour", wire.String("red")).Set("x-quorum-target-group-size", wire.Int64(3)).Encode()}
+
 func (s *site) propose(c meta.Command) {
 	s.t.Helper()
 	s.ok(s.Nodes[0].Broker().Cluster().Propose(s.ctx, c))
@@ -158,7 +160,7 @@ var lastingObjects = []specimen{
 		Name: "u", Author: meta.Author{Name: tenant, Administrator: true}, Revision: 5, Moved: 6}),
 	parameterSpecimen("which definitions file was imported", likeRule, `{"sha256":"00"}`, meta.Parameter{Name: meta.LoadedDefinitions}),
 
-	queueSpecimen("durable queues", lastsAlways, meta.Queue{VHost: "/", Name: "plain", Durable: true, Arguments: someArguments}),
+	queueSpecimen("durable queues", lastsAlways, meta.Queue{VHost: "/", Name: "plain", Durable: true, Arguments: someArguments, Former: someFormer}),
 	queueSpecimen("paused queues", lastsAlways, meta.Queue{VHost: "/", Name: "paused", Durable: true, Paused: true, TwoPriorities: true, NamedQuorum: true}),
 	queueSpecimen("durable auto-delete queues", lastsAlways.but(notForUndo, "undo"),
 		meta.Queue{VHost: "/", Name: "auto", Durable: true, AutoDelete: true, StrictPriorities: true}),
@@ -196,7 +198,7 @@ var lastingObjects = []specimen{
 			return errorOf(c.Call(ws.QueryOffset, "reader", name)) == nil
 		}},
 
-	exchangeSpecimen("durable exchanges", meta.Exchange{Name: "durable", Durable: true, AutoDelete: true, Internal: true}),
+	exchangeSpecimen("durable exchanges", meta.Exchange{Name: "durable", Durable: true, AutoDelete: true, Internal: true, Former: someFormer}),
 	exchangeSpecimen("transient exchanges", meta.Exchange{Name: "transient"}),
 	{title: "transient exchanges that delay", fates: likeTopology, find: findExchange,
 		set: func(s *site, name, _ string) { s.delaying(name, false) }},
@@ -330,6 +332,8 @@ var lastingFields = []fieldRow{
 		State: initialized`, lastsAlways},
 	{"the settings of a virtual host", "VHost: Description Tags DefaultQueueType Tracing Protected Policies", likeTopology},
 	{"the type of a queue", "Queue: Type", lastsAlways.but(unchecked, "conversion")},
+	{"the former arguments of an altered queue", "Queue: Former", lastsAlways},
+	{"the former arguments of an altered exchange", "Exchange: Former", likeTopology},
 	{"the pause of a queue", "Queue: Paused", lastsAlways.but(declaredAnew, "undo")},
 	{"priorities that a queue has from the configuration", "Queue: TwoPriorities StrictPriorities", lastsAlways.but(declaredAnew, "backup", "rejoin", "undo")},
 	{"who has declared a queue", "Queue: Creator NamedQuorum", lastsAlways.but(declaredAnew, "backup", "rejoin", "undo")},

@@ -91,7 +91,9 @@ type ListBackupResponse struct {
 	// The id of the cluster, which is the same in both clusters of a pair.
 	ClusterId string `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// When the cluster was last filled by a full restore, if ever.
-	RestoreTime   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=restore_time,json=restoreTime,proto3" json:"restore_time,omitempty"`
+	RestoreTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=restore_time,json=restoreTime,proto3" json:"restore_time,omitempty"`
+	// A further object that accepts former arguments, if any.
+	Former        *SavedFormerArguments `protobuf:"bytes,30,opt,name=former,proto3" json:"former,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -168,6 +170,178 @@ func (x *ListBackupResponse) GetRestoreTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ListBackupResponse) GetFormer() *SavedFormerArguments {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+// SavedFormerArguments describes an altered queue or exchange. Arguments are encoded AMQP field tables without their length.
+type SavedFormerArguments struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Virtual host.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Whether it is an exchange.
+	Exchange bool `protobuf:"varint,3,opt,name=exchange,proto3" json:"exchange,omitempty"`
+	// Its present arguments.
+	Arguments []byte `protobuf:"bytes,4,opt,name=arguments,proto3" json:"arguments,omitempty"`
+	// The former ones that it accepts, the latest first.
+	Former        [][]byte `protobuf:"bytes,5,rep,name=former,proto3" json:"former,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedFormerArguments) Reset() {
+	*x = SavedFormerArguments{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedFormerArguments) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedFormerArguments) ProtoMessage() {}
+
+func (x *SavedFormerArguments) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedFormerArguments.ProtoReflect.Descriptor instead.
+func (*SavedFormerArguments) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SavedFormerArguments) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *SavedFormerArguments) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SavedFormerArguments) GetExchange() bool {
+	if x != nil {
+		return x.Exchange
+	}
+	return false
+}
+
+func (x *SavedFormerArguments) GetArguments() []byte {
+	if x != nil {
+		return x.Arguments
+	}
+	return nil
+}
+
+func (x *SavedFormerArguments) GetFormer() [][]byte {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+// RestoreFormerArgumentsRequest describes one object.
+type RestoreFormerArgumentsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As ListBackup has given it, but with the virtual host into which it is restored.
+	Saved         *SavedFormerArguments `protobuf:"bytes,1,opt,name=saved,proto3" json:"saved,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreFormerArgumentsRequest) Reset() {
+	*x = RestoreFormerArgumentsRequest{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreFormerArgumentsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreFormerArgumentsRequest) ProtoMessage() {}
+
+func (x *RestoreFormerArgumentsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreFormerArgumentsRequest.ProtoReflect.Descriptor instead.
+func (*RestoreFormerArgumentsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RestoreFormerArgumentsRequest) GetSaved() *SavedFormerArguments {
+	if x != nil {
+		return x.Saved
+	}
+	return nil
+}
+
+// RestoreFormerArgumentsResponse is empty.
+type RestoreFormerArgumentsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreFormerArgumentsResponse) Reset() {
+	*x = RestoreFormerArgumentsResponse{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreFormerArgumentsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreFormerArgumentsResponse) ProtoMessage() {}
+
+func (x *RestoreFormerArgumentsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreFormerArgumentsResponse.ProtoReflect.Descriptor instead.
+func (*RestoreFormerArgumentsResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{4}
+}
+
 // BackupQueue is a queue with messages that a backup holds.
 type BackupQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -189,7 +363,7 @@ type BackupQueue struct {
 
 func (x *BackupQueue) Reset() {
 	*x = BackupQueue{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -201,7 +375,7 @@ func (x *BackupQueue) String() string {
 func (*BackupQueue) ProtoMessage() {}
 
 func (x *BackupQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -214,7 +388,7 @@ func (x *BackupQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupQueue.ProtoReflect.Descriptor instead.
 func (*BackupQueue) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BackupQueue) GetId() uint64 {
@@ -278,7 +452,7 @@ type SaveQueueRequest struct {
 
 func (x *SaveQueueRequest) Reset() {
 	*x = SaveQueueRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -290,7 +464,7 @@ func (x *SaveQueueRequest) String() string {
 func (*SaveQueueRequest) ProtoMessage() {}
 
 func (x *SaveQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -303,7 +477,7 @@ func (x *SaveQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveQueueRequest.ProtoReflect.Descriptor instead.
 func (*SaveQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SaveQueueRequest) GetId() uint64 {
@@ -367,7 +541,7 @@ type SaveQueueResponse struct {
 
 func (x *SaveQueueResponse) Reset() {
 	*x = SaveQueueResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +553,7 @@ func (x *SaveQueueResponse) String() string {
 func (*SaveQueueResponse) ProtoMessage() {}
 
 func (x *SaveQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +566,7 @@ func (x *SaveQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveQueueResponse.ProtoReflect.Descriptor instead.
 func (*SaveQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SaveQueueResponse) GetBlocks() []byte {
@@ -478,7 +652,7 @@ type SavedQueue struct {
 
 func (x *SavedQueue) Reset() {
 	*x = SavedQueue{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -490,7 +664,7 @@ func (x *SavedQueue) String() string {
 func (*SavedQueue) ProtoMessage() {}
 
 func (x *SavedQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -503,7 +677,7 @@ func (x *SavedQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedQueue.ProtoReflect.Descriptor instead.
 func (*SavedQueue) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SavedQueue) GetMoment() *timestamppb.Timestamp {
@@ -584,7 +758,7 @@ type Transit struct {
 
 func (x *Transit) Reset() {
 	*x = Transit{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +770,7 @@ func (x *Transit) String() string {
 func (*Transit) ProtoMessage() {}
 
 func (x *Transit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +783,7 @@ func (x *Transit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transit.ProtoReflect.Descriptor instead.
 func (*Transit) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Transit) GetEngine() uint64 {
@@ -646,7 +820,7 @@ type CheckTransitRequest struct {
 
 func (x *CheckTransitRequest) Reset() {
 	*x = CheckTransitRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -658,7 +832,7 @@ func (x *CheckTransitRequest) String() string {
 func (*CheckTransitRequest) ProtoMessage() {}
 
 func (x *CheckTransitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -671,7 +845,7 @@ func (x *CheckTransitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransitRequest.ProtoReflect.Descriptor instead.
 func (*CheckTransitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CheckTransitRequest) GetIds() []uint64 {
@@ -699,7 +873,7 @@ type CheckTransitResponse struct {
 
 func (x *CheckTransitResponse) Reset() {
 	*x = CheckTransitResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +885,7 @@ func (x *CheckTransitResponse) String() string {
 func (*CheckTransitResponse) ProtoMessage() {}
 
 func (x *CheckTransitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +898,7 @@ func (x *CheckTransitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransitResponse.ProtoReflect.Descriptor instead.
 func (*CheckTransitResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CheckTransitResponse) GetQueues() map[uint64]*Transit {
@@ -753,7 +927,7 @@ type SavedStream struct {
 
 func (x *SavedStream) Reset() {
 	*x = SavedStream{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +939,7 @@ func (x *SavedStream) String() string {
 func (*SavedStream) ProtoMessage() {}
 
 func (x *SavedStream) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +952,7 @@ func (x *SavedStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedStream.ProtoReflect.Descriptor instead.
 func (*SavedStream) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SavedStream) GetFirstOffset() uint64 {
@@ -829,7 +1003,7 @@ type SavedGap struct {
 
 func (x *SavedGap) Reset() {
 	*x = SavedGap{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +1015,7 @@ func (x *SavedGap) String() string {
 func (*SavedGap) ProtoMessage() {}
 
 func (x *SavedGap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +1028,7 @@ func (x *SavedGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedGap.ProtoReflect.Descriptor instead.
 func (*SavedGap) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SavedGap) GetFirstOffset() uint64 {
@@ -884,7 +1058,7 @@ type SavedName struct {
 
 func (x *SavedName) Reset() {
 	*x = SavedName{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +1070,7 @@ func (x *SavedName) String() string {
 func (*SavedName) ProtoMessage() {}
 
 func (x *SavedName) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +1083,7 @@ func (x *SavedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedName.ProtoReflect.Descriptor instead.
 func (*SavedName) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SavedName) GetName() []byte {
@@ -957,7 +1131,7 @@ type RestoreQueueRequest struct {
 
 func (x *RestoreQueueRequest) Reset() {
 	*x = RestoreQueueRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1143,7 @@ func (x *RestoreQueueRequest) String() string {
 func (*RestoreQueueRequest) ProtoMessage() {}
 
 func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1156,7 @@ func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueRequest.ProtoReflect.Descriptor instead.
 func (*RestoreQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RestoreQueueRequest) GetVhost() string {
@@ -1085,7 +1259,7 @@ type RestoredPast struct {
 
 func (x *RestoredPast) Reset() {
 	*x = RestoredPast{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1271,7 @@ func (x *RestoredPast) String() string {
 func (*RestoredPast) ProtoMessage() {}
 
 func (x *RestoredPast) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1284,7 @@ func (x *RestoredPast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPast.ProtoReflect.Descriptor instead.
 func (*RestoredPast) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RestoredPast) GetRedelivered() bool {
@@ -1177,7 +1351,7 @@ type RestoreQueueResponse struct {
 
 func (x *RestoreQueueResponse) Reset() {
 	*x = RestoreQueueResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1363,7 @@ func (x *RestoreQueueResponse) String() string {
 func (*RestoreQueueResponse) ProtoMessage() {}
 
 func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1376,7 @@ func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueResponse.ProtoReflect.Descriptor instead.
 func (*RestoreQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RestoreQueueResponse) GetMessages() uint64 {
@@ -1241,7 +1415,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1427,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1440,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BeginRestoreRequest) GetVhost() string {
@@ -1301,7 +1475,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1487,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1500,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BeginRestoreResponse) GetRepeated() bool {
@@ -1351,7 +1525,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1537,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1550,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{17}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FinishRestoreRequest) GetVhost() string {
@@ -1411,7 +1585,7 @@ type FinishRestoreResponse struct {
 
 func (x *FinishRestoreResponse) Reset() {
 	*x = FinishRestoreResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1597,7 @@ func (x *FinishRestoreResponse) String() string {
 func (*FinishRestoreResponse) ProtoMessage() {}
 
 func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1610,7 @@ func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreResponse.ProtoReflect.Descriptor instead.
 func (*FinishRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{18}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FinishRestoreResponse) GetWarnings() []string {
@@ -1461,7 +1635,7 @@ type ReportBackupRequest struct {
 
 func (x *ReportBackupRequest) Reset() {
 	*x = ReportBackupRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1473,7 +1647,7 @@ func (x *ReportBackupRequest) String() string {
 func (*ReportBackupRequest) ProtoMessage() {}
 
 func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1486,7 +1660,7 @@ func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupRequest.ProtoReflect.Descriptor instead.
 func (*ReportBackupRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{19}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReportBackupRequest) GetFailure() string {
@@ -1519,7 +1693,7 @@ type ReportBackupResponse struct {
 
 func (x *ReportBackupResponse) Reset() {
 	*x = ReportBackupResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1705,7 @@ func (x *ReportBackupResponse) String() string {
 func (*ReportBackupResponse) ProtoMessage() {}
 
 func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1718,7 @@ func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{20}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{23}
 }
 
 var File_proto_admin_v1_backup_proto protoreflect.FileDescriptor
@@ -1554,7 +1728,7 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x1bproto/admin/v1/backup.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"N\n" +
 	"\x11ListBackupRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12#\n" +
-	"\rexchange_keys\x18\x02 \x01(\bR\fexchangeKeys\"\x96\x02\n" +
+	"\rexchange_keys\x18\x02 \x01(\bR\fexchangeKeys\"\xd6\x02\n" +
 	"\x12ListBackupResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x125\n" +
 	"\x06queues\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.BackupQueueR\x06queues\x12\x1a\n" +
@@ -1562,7 +1736,17 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x12loaded_definitions\x18\x04 \x01(\tR\x11loadedDefinitions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12=\n" +
-	"\frestore_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrestoreTime\"\xaa\x01\n" +
+	"\frestore_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrestoreTime\x12>\n" +
+	"\x06former\x18\x1e \x01(\v2&.brokerd.admin.v1.SavedFormerArgumentsR\x06former\"\x92\x01\n" +
+	"\x14SavedFormerArguments\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
+	"\bexchange\x18\x03 \x01(\bR\bexchange\x12\x1c\n" +
+	"\targuments\x18\x04 \x01(\fR\targuments\x12\x16\n" +
+	"\x06former\x18\x05 \x03(\fR\x06former\"]\n" +
+	"\x1dRestoreFormerArgumentsRequest\x12<\n" +
+	"\x05saved\x18\x01 \x01(\v2&.brokerd.admin.v1.SavedFormerArgumentsR\x05saved\" \n" +
+	"\x1eRestoreFormerArgumentsResponse\"\xaa\x01\n" +
 	"\vBackupQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x12\n" +
@@ -1671,14 +1855,15 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\afailure\x18\x01 \x01(\tR\afailure\x12\x16\n" +
 	"\x06series\x18\x02 \x01(\bR\x06series\x12\x16\n" +
 	"\x06forget\x18\x03 \x01(\bR\x06forget\"\x16\n" +
-	"\x14ReportBackupResponse2\xa2\x05\n" +
+	"\x14ReportBackupResponse2\x9f\x06\n" +
 	"\rBackupService\x12Y\n" +
 	"\n" +
 	"ListBackup\x12#.brokerd.admin.v1.ListBackupRequest\x1a$.brokerd.admin.v1.ListBackupResponse0\x01\x12V\n" +
 	"\tSaveQueue\x12\".brokerd.admin.v1.SaveQueueRequest\x1a#.brokerd.admin.v1.SaveQueueResponse0\x01\x12]\n" +
 	"\fCheckTransit\x12%.brokerd.admin.v1.CheckTransitRequest\x1a&.brokerd.admin.v1.CheckTransitResponse\x12_\n" +
 	"\fRestoreQueue\x12%.brokerd.admin.v1.RestoreQueueRequest\x1a&.brokerd.admin.v1.RestoreQueueResponse(\x01\x12]\n" +
-	"\fBeginRestore\x12%.brokerd.admin.v1.BeginRestoreRequest\x1a&.brokerd.admin.v1.BeginRestoreResponse\x12`\n" +
+	"\fBeginRestore\x12%.brokerd.admin.v1.BeginRestoreRequest\x1a&.brokerd.admin.v1.BeginRestoreResponse\x12{\n" +
+	"\x16RestoreFormerArguments\x12/.brokerd.admin.v1.RestoreFormerArgumentsRequest\x1a0.brokerd.admin.v1.RestoreFormerArgumentsResponse\x12`\n" +
 	"\rFinishRestore\x12&.brokerd.admin.v1.FinishRestoreRequest\x1a'.brokerd.admin.v1.FinishRestoreResponse\x12]\n" +
 	"\fReportBackup\x12%.brokerd.admin.v1.ReportBackupRequest\x1a&.brokerd.admin.v1.ReportBackupResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
@@ -1694,68 +1879,75 @@ func file_proto_admin_v1_backup_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_backup_proto_rawDescData
 }
 
-var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_proto_admin_v1_backup_proto_goTypes = []any{
-	(*ListBackupRequest)(nil),     // 0: brokerd.admin.v1.ListBackupRequest
-	(*ListBackupResponse)(nil),    // 1: brokerd.admin.v1.ListBackupResponse
-	(*BackupQueue)(nil),           // 2: brokerd.admin.v1.BackupQueue
-	(*SaveQueueRequest)(nil),      // 3: brokerd.admin.v1.SaveQueueRequest
-	(*SaveQueueResponse)(nil),     // 4: brokerd.admin.v1.SaveQueueResponse
-	(*SavedQueue)(nil),            // 5: brokerd.admin.v1.SavedQueue
-	(*Transit)(nil),               // 6: brokerd.admin.v1.Transit
-	(*CheckTransitRequest)(nil),   // 7: brokerd.admin.v1.CheckTransitRequest
-	(*CheckTransitResponse)(nil),  // 8: brokerd.admin.v1.CheckTransitResponse
-	(*SavedStream)(nil),           // 9: brokerd.admin.v1.SavedStream
-	(*SavedGap)(nil),              // 10: brokerd.admin.v1.SavedGap
-	(*SavedName)(nil),             // 11: brokerd.admin.v1.SavedName
-	(*RestoreQueueRequest)(nil),   // 12: brokerd.admin.v1.RestoreQueueRequest
-	(*RestoredPast)(nil),          // 13: brokerd.admin.v1.RestoredPast
-	(*RestoreQueueResponse)(nil),  // 14: brokerd.admin.v1.RestoreQueueResponse
-	(*BeginRestoreRequest)(nil),   // 15: brokerd.admin.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),  // 16: brokerd.admin.v1.BeginRestoreResponse
-	(*FinishRestoreRequest)(nil),  // 17: brokerd.admin.v1.FinishRestoreRequest
-	(*FinishRestoreResponse)(nil), // 18: brokerd.admin.v1.FinishRestoreResponse
-	(*ReportBackupRequest)(nil),   // 19: brokerd.admin.v1.ReportBackupRequest
-	(*ReportBackupResponse)(nil),  // 20: brokerd.admin.v1.ReportBackupResponse
-	nil,                           // 21: brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
-	nil,                           // 22: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*ListBackupRequest)(nil),              // 0: brokerd.admin.v1.ListBackupRequest
+	(*ListBackupResponse)(nil),             // 1: brokerd.admin.v1.ListBackupResponse
+	(*SavedFormerArguments)(nil),           // 2: brokerd.admin.v1.SavedFormerArguments
+	(*RestoreFormerArgumentsRequest)(nil),  // 3: brokerd.admin.v1.RestoreFormerArgumentsRequest
+	(*RestoreFormerArgumentsResponse)(nil), // 4: brokerd.admin.v1.RestoreFormerArgumentsResponse
+	(*BackupQueue)(nil),                    // 5: brokerd.admin.v1.BackupQueue
+	(*SaveQueueRequest)(nil),               // 6: brokerd.admin.v1.SaveQueueRequest
+	(*SaveQueueResponse)(nil),              // 7: brokerd.admin.v1.SaveQueueResponse
+	(*SavedQueue)(nil),                     // 8: brokerd.admin.v1.SavedQueue
+	(*Transit)(nil),                        // 9: brokerd.admin.v1.Transit
+	(*CheckTransitRequest)(nil),            // 10: brokerd.admin.v1.CheckTransitRequest
+	(*CheckTransitResponse)(nil),           // 11: brokerd.admin.v1.CheckTransitResponse
+	(*SavedStream)(nil),                    // 12: brokerd.admin.v1.SavedStream
+	(*SavedGap)(nil),                       // 13: brokerd.admin.v1.SavedGap
+	(*SavedName)(nil),                      // 14: brokerd.admin.v1.SavedName
+	(*RestoreQueueRequest)(nil),            // 15: brokerd.admin.v1.RestoreQueueRequest
+	(*RestoredPast)(nil),                   // 16: brokerd.admin.v1.RestoredPast
+	(*RestoreQueueResponse)(nil),           // 17: brokerd.admin.v1.RestoreQueueResponse
+	(*BeginRestoreRequest)(nil),            // 18: brokerd.admin.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),           // 19: brokerd.admin.v1.BeginRestoreResponse
+	(*FinishRestoreRequest)(nil),           // 20: brokerd.admin.v1.FinishRestoreRequest
+	(*FinishRestoreResponse)(nil),          // 21: brokerd.admin.v1.FinishRestoreResponse
+	(*ReportBackupRequest)(nil),            // 22: brokerd.admin.v1.ReportBackupRequest
+	(*ReportBackupResponse)(nil),           // 23: brokerd.admin.v1.ReportBackupResponse
+	nil,                                    // 24: brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	nil,                                    // 25: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	(*timestamppb.Timestamp)(nil),          // 26: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_backup_proto_depIdxs = []int32{
-	2,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
-	23, // 1: brokerd.admin.v1.ListBackupResponse.restore_time:type_name -> google.protobuf.Timestamp
-	5,  // 2: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
-	21, // 3: brokerd.admin.v1.SaveQueueResponse.annotations:type_name -> brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
-	23, // 4: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
-	9,  // 5: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
-	6,  // 6: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
-	22, // 7: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	11, // 8: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
-	11, // 9: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
-	10, // 10: brokerd.admin.v1.SavedStream.gaps:type_name -> brokerd.admin.v1.SavedGap
-	13, // 11: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
-	23, // 12: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
-	9,  // 13: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
-	6,  // 14: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
-	0,  // 15: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
-	3,  // 16: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
-	7,  // 17: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
-	12, // 18: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
-	15, // 19: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
-	17, // 20: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
-	19, // 21: brokerd.admin.v1.BackupService.ReportBackup:input_type -> brokerd.admin.v1.ReportBackupRequest
-	1,  // 22: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
-	4,  // 23: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
-	8,  // 24: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
-	14, // 25: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
-	16, // 26: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
-	18, // 27: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
-	20, // 28: brokerd.admin.v1.BackupService.ReportBackup:output_type -> brokerd.admin.v1.ReportBackupResponse
-	22, // [22:29] is the sub-list for method output_type
-	15, // [15:22] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	5,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
+	26, // 1: brokerd.admin.v1.ListBackupResponse.restore_time:type_name -> google.protobuf.Timestamp
+	2,  // 2: brokerd.admin.v1.ListBackupResponse.former:type_name -> brokerd.admin.v1.SavedFormerArguments
+	2,  // 3: brokerd.admin.v1.RestoreFormerArgumentsRequest.saved:type_name -> brokerd.admin.v1.SavedFormerArguments
+	8,  // 4: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
+	24, // 5: brokerd.admin.v1.SaveQueueResponse.annotations:type_name -> brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	26, // 6: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
+	12, // 7: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
+	9,  // 8: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
+	25, // 9: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	14, // 10: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
+	14, // 11: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
+	13, // 12: brokerd.admin.v1.SavedStream.gaps:type_name -> brokerd.admin.v1.SavedGap
+	16, // 13: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
+	26, // 14: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
+	12, // 15: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
+	9,  // 16: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
+	0,  // 17: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
+	6,  // 18: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
+	10, // 19: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
+	15, // 20: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
+	18, // 21: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
+	3,  // 22: brokerd.admin.v1.BackupService.RestoreFormerArguments:input_type -> brokerd.admin.v1.RestoreFormerArgumentsRequest
+	20, // 23: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
+	22, // 24: brokerd.admin.v1.BackupService.ReportBackup:input_type -> brokerd.admin.v1.ReportBackupRequest
+	1,  // 25: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
+	7,  // 26: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
+	11, // 27: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
+	17, // 28: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
+	19, // 29: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
+	4,  // 30: brokerd.admin.v1.BackupService.RestoreFormerArguments:output_type -> brokerd.admin.v1.RestoreFormerArgumentsResponse
+	21, // 31: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
+	23, // 32: brokerd.admin.v1.BackupService.ReportBackup:output_type -> brokerd.admin.v1.ReportBackupResponse
+	25, // [25:33] is the sub-list for method output_type
+	17, // [17:25] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_backup_proto_init() }
@@ -1769,7 +1961,7 @@ func file_proto_admin_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_backup_proto_rawDesc), len(file_proto_admin_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,13 +19,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	BackupService_ListBackup_FullMethodName    = "/brokerd.admin.v1.BackupService/ListBackup"
-	BackupService_SaveQueue_FullMethodName     = "/brokerd.admin.v1.BackupService/SaveQueue"
-	BackupService_CheckTransit_FullMethodName  = "/brokerd.admin.v1.BackupService/CheckTransit"
-	BackupService_RestoreQueue_FullMethodName  = "/brokerd.admin.v1.BackupService/RestoreQueue"
-	BackupService_BeginRestore_FullMethodName  = "/brokerd.admin.v1.BackupService/BeginRestore"
-	BackupService_FinishRestore_FullMethodName = "/brokerd.admin.v1.BackupService/FinishRestore"
-	BackupService_ReportBackup_FullMethodName  = "/brokerd.admin.v1.BackupService/ReportBackup"
+	BackupService_ListBackup_FullMethodName             = "/brokerd.admin.v1.BackupService/ListBackup"
+	BackupService_SaveQueue_FullMethodName              = "/brokerd.admin.v1.BackupService/SaveQueue"
+	BackupService_CheckTransit_FullMethodName           = "/brokerd.admin.v1.BackupService/CheckTransit"
+	BackupService_RestoreQueue_FullMethodName           = "/brokerd.admin.v1.BackupService/RestoreQueue"
+	BackupService_BeginRestore_FullMethodName           = "/brokerd.admin.v1.BackupService/BeginRestore"
+	BackupService_RestoreFormerArguments_FullMethodName = "/brokerd.admin.v1.BackupService/RestoreFormerArguments"
+	BackupService_FinishRestore_FullMethodName          = "/brokerd.admin.v1.BackupService/FinishRestore"
+	BackupService_ReportBackup_FullMethodName           = "/brokerd.admin.v1.BackupService/ReportBackup"
 )
 
 // BackupServiceClient is the client API for BackupService service.
@@ -48,6 +49,9 @@ type BackupServiceClient interface {
 	// replaces their messages, so a restore can be repeated. FAILED_PRECONDITION if the cluster is in use or another restore is unfinished,
 	// ALREADY_EXISTS for a virtual host, UNIMPLEMENTED until an upgrade is finished.
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error)
+	// RestoreFormerArguments lets a restored queue or exchange accept its former arguments again. It leaves alone an object that is missing,
+	// has other arguments, or has been altered since.
+	RestoreFormerArguments(ctx context.Context, in *RestoreFormerArgumentsRequest, opts ...grpc.CallOption) (*RestoreFormerArgumentsResponse, error)
 	// FinishRestore imports the users, and lets the queues run.
 	FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error)
 	// ReportBackup tells the cluster how a backup of all of it has ended, for its metrics and its doctor.
@@ -133,6 +137,16 @@ func (c *backupServiceClient) BeginRestore(ctx context.Context, in *BeginRestore
 	return out, nil
 }
 
+func (c *backupServiceClient) RestoreFormerArguments(ctx context.Context, in *RestoreFormerArgumentsRequest, opts ...grpc.CallOption) (*RestoreFormerArgumentsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreFormerArgumentsResponse)
+	err := c.cc.Invoke(ctx, BackupService_RestoreFormerArguments_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backupServiceClient) FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FinishRestoreResponse)
@@ -173,6 +187,9 @@ type BackupServiceServer interface {
 	// replaces their messages, so a restore can be repeated. FAILED_PRECONDITION if the cluster is in use or another restore is unfinished,
 	// ALREADY_EXISTS for a virtual host, UNIMPLEMENTED until an upgrade is finished.
 	BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error)
+	// RestoreFormerArguments lets a restored queue or exchange accept its former arguments again. It leaves alone an object that is missing,
+	// has other arguments, or has been altered since.
+	RestoreFormerArguments(context.Context, *RestoreFormerArgumentsRequest) (*RestoreFormerArgumentsResponse, error)
 	// FinishRestore imports the users, and lets the queues run.
 	FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error)
 	// ReportBackup tells the cluster how a backup of all of it has ended, for its metrics and its doctor.
@@ -201,6 +218,9 @@ func (UnimplementedBackupServiceServer) RestoreQueue(grpc.ClientStreamingServer[
 }
 func (UnimplementedBackupServiceServer) BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BeginRestore not implemented")
+}
+func (UnimplementedBackupServiceServer) RestoreFormerArguments(context.Context, *RestoreFormerArgumentsRequest) (*RestoreFormerArgumentsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestoreFormerArguments not implemented")
 }
 func (UnimplementedBackupServiceServer) FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishRestore not implemented")
@@ -294,6 +314,24 @@ func _BackupService_BeginRestore_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _BackupService_RestoreFormerArguments_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreFormerArgumentsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).RestoreFormerArguments(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_RestoreFormerArguments_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).RestoreFormerArguments(ctx, req.(*RestoreFormerArgumentsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _BackupService_FinishRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FinishRestoreRequest)
 	if err := dec(in); err != nil {
@@ -344,6 +382,10 @@ var BackupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "BeginRestore",
 			Handler:    _BackupService_BeginRestore_Handler,
+		},
+		{
+			MethodName: "RestoreFormerArguments",
+			Handler:    _BackupService_RestoreFormerArguments_Handler,
 		},
 		{
 			MethodName: "FinishRestore",

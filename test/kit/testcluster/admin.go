@@ -19,6 +19,7 @@ import (
 // Admin has all calls of the admin API. It is also a connection, for a client of one service.
 type Admin struct {
 	grpc.ClientConnInterface
+	adminv1.AlterationServiceClient
 	adminv1.BackupServiceClient
 	adminv1.BindingServiceClient
 	adminv1.ChannelServiceClient
@@ -53,7 +54,7 @@ type Admin struct {
 // fail with codes.Unavailable.
 func (n *Node) Admin() *Admin {
 	c := adminConn{n}
-	return &Admin{c,
+	return &Admin{c, adminv1.NewAlterationServiceClient(c),
 		adminv1.NewBackupServiceClient(c), adminv1.NewBindingServiceClient(c), adminv1.NewChannelServiceClient(c),
 		adminv1.NewClusterServiceClient(c), adminv1.NewConnectionServiceClient(c), adminv1.NewConsumerServiceClient(c),
 		adminv1.NewDefinitionServiceClient(c), adminv1.NewDiagnosticServiceClient(c), adminv1.NewExchangeServiceClient(c),
