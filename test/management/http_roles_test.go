@@ -41,6 +41,7 @@ var whoMay = map[string]string{
 		DELETE brokerd/queues/:vhost/:name/messages/:ref, POST brokerd/queues/:vhost/:name/messages/:ref/move,
 		POST brokerd/queues/:vhost/:name/messages/:ref/release, GET brokerd/queues/:vhost/:name/delayed, GET brokerd/exchanges/:vhost/:name/delayed,
 		DELETE brokerd/exchanges/:vhost/:name/messages/:ref, POST brokerd/exchanges/:vhost/:name/messages/:ref/release,
+		POST brokerd/queues/:vhost/:name/alter, POST brokerd/exchanges/:vhost/:name/alter,
 		GET brokerd/streams, GET brokerd/streams/:vhost, DELETE brokerd/streams/:vhost/:name/offsets/:consumer,
 		PUT brokerd/streams/:vhost/:name/offsets/:consumer, POST brokerd/streams/:vhost/:name/trim, GET brokerd/super-streams,
 		GET brokerd/history/:vhost, POST brokerd/removals/:kind/:name/preview,

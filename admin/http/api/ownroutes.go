@@ -21,6 +21,8 @@ var ownRoutes = []route{
 	{"GET", "brokerd/queues/:vhost/:name/groups", inVHost, messageGroups, "the largest and the oldest message groups, and who holds them; ?count=10", false},
 	{"GET", "brokerd/queues/:vhost/:name/messages", inVHost, peekMessages, "shows messages and leaves them where they are; ?from=head, tail or an offset&count=10&bytes=65536&message_id=&correlation_id=&header=NAME=VALUE&contains=", false},
 	{"POST", "brokerd/queues/:vhost/:name/redrive", inVHost, redrive, `sends dead letters back to the queues that they came from: {"count": 100, "dry_run": false, "exchange": null, "original_exchange": false}`, false},
+	{"POST", "brokerd/queues/:vhost/:name/alter", inVHost, alterArguments, `changes arguments in place: {"set": {}, "remove": [], "forget_former": false, "dry_run": false, "fingerprint": ""}; with the fingerprint of a dry run, only if they have not changed since`, false},
+	{"POST", "brokerd/exchanges/:vhost/:name/alter", inVHost, alterArguments, "the same for an exchange", false},
 	{"POST", "brokerd/queues/:vhost/:name/pause", inVHost, pauseQueue, "stops deliveries; consumers stay", false},
 	{"POST", "brokerd/queues/:vhost/:name/resume", inVHost, resumeQueue, "ends the pause", false},
 	{"DELETE", "brokerd/queues/:vhost/:name/messages/:ref", inVHost, deleteMessage, "deletes one ready or delayed message", false},

@@ -42,7 +42,7 @@ func summarizeQueue(c *call) (any, error) {
 			o.add("books", books)
 		}
 	}
-	return o, nil
+	return c.withFormer(o)
 }
 
 func summarizeExchange(c *call) (any, error) {
@@ -52,8 +52,8 @@ func summarizeExchange(c *call) (any, error) {
 	}
 	x := r.GetExchange()
 	in, out := flowThrough(x)
-	return obj("vhost", x.GetVhost(), "name", x.GetName(), "type", x.GetType(), "bindings", x.GetBindings(), "in", in, "out", out,
-		"settings", showSettings(r.GetSettings()), "access", c.showAccess("exchange"), "stores", showStores(x.GetStores())), nil
+	return c.withFormer(obj("vhost", x.GetVhost(), "name", x.GetName(), "type", x.GetType(), "bindings", x.GetBindings(), "in", in, "out", out,
+		"settings", showSettings(r.GetSettings()), "access", c.showAccess("exchange"), "stores", showStores(x.GetStores())))
 }
 
 func showStores(stores []*adminv1.ExchangeStore) []*object {

@@ -7,6 +7,7 @@ import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Check, Dialog, explain, Features, Field, Name, Notice, readJSON, Select, TextArea, Tile, tell, useFields, Wait } from '../ui'
+import { Alter, type Former, FormerArguments } from './alter'
 import { type Access, Bind, Bindings } from './bindings'
 import { LossBanner, useRecentLosses } from './losses'
 import { Delayed } from './mend'
@@ -85,6 +86,7 @@ interface Summary {
   bindings: number
   settings: Setting[]
   access: Access
+  former?: Former
   stores?: { holds: string; members: string[]; online: string[] }[]
 }
 
@@ -98,6 +100,7 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
   const [question, ask] = useState('')
   const may = summary?.access
   const close = () => ask('')
+  const target = { of: 'exchanges', vhost, name } as const
   const own = name !== '' && !name.startsWith('amq.')
   return (
     <>
@@ -129,7 +132,8 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
             {may?.read && <Kept {...place} />}
             <Explain key={vhost + '\0' + name} vhost={vhost} exchange={name} />
             <Bindings vhost={vhost} exchange={name} may={may} actions={may?.read && name !== '' && <button type="button" onClick={() => ask('bind')}>Bind</button>} />
-            <Card title="Details">
+            <FormerArguments target={target} of={summary?.former} editable={may?.configure} />
+            <Card title="Details" actions={may?.configure && own && <button type="button" onClick={() => ask('alter')}>Change arguments</button>}>
               <dl class="facts">
                 <div><dt>Features</dt><dd><Features of={x} /></dd></div>
                 {summary?.stores?.map(s => (
@@ -146,6 +150,7 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
         )}
       </Wait>}
       {question === 'publish' && <Publish vhost={vhost} exchange={name} close={close} />}
+      {question === 'alter' && <Alter target={target} present={exchange.data?.arguments ?? {}} offers={(_, key) => key === 'alternate-exchange'} close={close} />}
       {question === 'bind' && <Bind vhost={vhost} from={name} close={close} />}
       {question === 'delete' && (
         <Dialog title="Delete this exchange?" label="Delete" danger close={close} send={async () => {

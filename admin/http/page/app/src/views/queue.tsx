@@ -8,6 +8,7 @@ import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Check, Dialog, Features, Field, Name, Notice, Select, Table, Tile, tell, useFields, Wait } from '../ui'
 import { Changes, type Flow, Growth, remedyText, severity, whyText } from '../why'
+import { Alter, type Former, FormerArguments } from './alter'
 import { type Access, Bind, Bindings } from './bindings'
 import { culpritOf, type Departure, DepartureLine, Departures, remedyFor } from './departures'
 import { DryRun } from './effects'
@@ -18,7 +19,7 @@ import { Delayed, PauseButton } from './mend'
 import { Messages, Publish } from './messages'
 import { MigrationBanner, useMigration } from './migrating'
 import { type Cluster, NodeLink } from './node'
-import { capacity, flow, type Queue, QueueState } from './queues'
+import { capacity, flow, keysOfType, type Queue, QueueState } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
 import { Traits } from './traits'
@@ -35,6 +36,7 @@ export interface Setting {
 type Summary = Flow & {
   changes?: string[]
   departures?: Departure[]
+  former?: Former
   books?: QueueBooks
   settings: Setting[]
   defaults?: Setting[]
@@ -47,7 +49,7 @@ type Summary = Flow & {
 /** messagesOf says how many messages a queue has, if that is known. */
 const messagesOf = (q: Queue) => (q.messages === undefined ? 'messages' : plural(q.messages, 'message'))
 
-type Question = 'publish' | 'purge' | 'trim' | 'move' | 'convert' | 'redrive' | 'shovel' | 'delete' | 'bind' | ''
+type Question = 'publish' | 'purge' | 'trim' | 'move' | 'convert' | 'alter' | 'redrive' | 'shovel' | 'delete' | 'bind' | ''
 
 export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const { administrator, monitor, policymaker } = useSession()
@@ -65,6 +67,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const undo = queue.data?.exclusive || queue.data?.auto_delete ? undefined : keptFor('undo', summary?.settings)
   const close = () => ask('')
   const others = cluster?.nodes.filter(n => n.state === 'running' && n.name !== queue.data?.node) ?? []
+  const target = { of: 'queues', vhost, name } as const
   const filled = !!queue.data?.messages_ready
   // The queue's state only disables a button, so that the others keep their places.
   const button = (q: Question, label: string, enabled = true, danger = false) =>
@@ -135,7 +138,8 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
               <Books vhost={vhost} queue={name} data={summary?.books} />
               {may?.read && !!q.messages_delayed && <Delayed of="queues" vhost={vhost} name={name} editable />}
               <Bindings vhost={vhost} queue={name} may={may} actions={may?.write && button('bind', 'Bind')} />
-              <Card title="Details">
+              <FormerArguments target={target} of={summary?.former} editable={may?.configure} />
+              <Card title="Details" actions={may?.configure && button('alter', 'Change arguments')}>
                 <dl class="facts">
                   <div><dt>State</dt><dd>{summary ? <QueueState of={summary} losses={losses} /> : q.state}</dd></div>
                   {q.members ? <Members of={q} /> : <div><dt>Node</dt><dd><NodeLink name={q.node} /></dd></div>}
@@ -153,6 +157,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
               {question === 'delete' && <DeleteQueue q={q} undo={undo} close={close} />}
               {question === 'move' && <Move q={q} nodes={others.map(n => n.name)} close={close} />}
               {question === 'convert' && <Convert q={q} close={close} />}
+              {question === 'alter' && <Alter target={target} present={q.arguments ?? {}} offers={(key, keyName) => !key.argument && keysOfType(q.type).includes(keyName)} close={close} />}
               {question === 'shovel' && <MoveMessages vhost={vhost} queue={name} ready={q.messages_ready ?? 0} close={close} />}
               {question === 'redrive' && <Redrive vhost={vhost} queue={name} ready={q.messages_ready ?? 0} close={close} />}
             </>

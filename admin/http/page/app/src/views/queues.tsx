@@ -113,6 +113,9 @@ const types: [string, string][] = [
   ['stream', 'Stream (replicated log)'],
 ]
 
+/** keysOfType returns the arguments that forms offer for a type of queue, without their "x-". */
+export const keysOfType = (type: string) => (type === 'stream' ? streamKeys : type === 'quorum' ? quorumKeys : classicKeys)
+
 export function DeclareQueue({ vhost, type = '', close }: { vhost: string; type?: string; close: () => void }) {
   const { may } = useSession()
   const vhosts = may('configure')
@@ -120,7 +123,6 @@ export function DeclareQueue({ vhost, type = '', close }: { vhost: string; type?
   const stream = v.type === 'stream'
   const replicated = stream || v.type === 'quorum'
   const noun = stream ? 'stream' : 'queue'
-  const offered = stream ? streamKeys : replicated ? quorumKeys : classicKeys
   return (
     <Dialog title={'Add a new ' + noun} label={'Add ' + noun} close={close} send={async () => {
       await call('PUT', path`queues/${v.vhost}/${v.name}`, {
@@ -135,7 +137,7 @@ export function DeclareQueue({ vhost, type = '', close }: { vhost: string; type?
       <Select label="Type" options={types} {...bind('type')} />
       {!replicated && <Check label="Durable" {...bind('durable')} />}
       {!replicated && <Check label="Auto delete" {...bind('autoDelete')} />}
-      <KeyForm label="Arguments" prefix="x-" json={v.arguments} change={json => set({ ...v, arguments: json })} offers={(_, name) => offered.includes(name)} />
+      <KeyForm label="Arguments" prefix="x-" json={v.arguments} change={json => set({ ...v, arguments: json })} offers={(_, name) => keysOfType(v.type).includes(name)} />
     </Dialog>
   )
 }
