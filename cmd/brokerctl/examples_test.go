@@ -278,8 +278,11 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 			n.must(t, "nodes", "resume", other.name)
 		}
 	}
-	if q := n.node.Broker().State().Queue("/", "orders"); q != nil && (q.Group != 0 || path == "queues books") { // examples have converted or used it
+	if q := n.node.Broker().State().Queue("/", "orders"); q != nil && (q.Group != 0 || len(q.Former) > 0 || path == "queues books") { // examples have converted, altered or used it
 		n.must(t, "queues", "delete", "orders", "--yes")
+	}
+	if x := n.node.Broker().State().Exchange("/", "events"); x != nil && len(x.Former) > 0 {
+		n.must(t, "exchanges", "alter", "events", "--remove", "alternate-exchange", "--forget-former")
 	}
 	n.must(t, "definitions", "apply", e.fixture, "--prune", "--yes")
 	n.must(t, "queues", "purge", "orders", "--yes")

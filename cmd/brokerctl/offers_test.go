@@ -24,6 +24,7 @@ var incidents = []incident{
 	{"retry loops", retryLoops, "queues peek"},
 	{"held queue", heldQueue, "queues resume, queues show, queues groups, queues groups --oldest, consumers list"},
 	{"bad clients", badClients, "connections close, policies effective, logs, listeners"},
+	{"refused arguments", refusedArguments, "queues alter, exchanges alter"},
 	{"lost messages", lostMessages, "undo restore, undo list --all-vhosts, losses, audit"},
 	{"misspelt key", misspeltKey, "undo restore --routing-key"},
 	{"stream", neglectedStream, "streams status, streams delete-offset"},

@@ -9,7 +9,7 @@ import (
 )
 
 var ExchangesCommand = noun("exchanges", "exchange", "Exchanges",
-	exchangesList, exchangesShow, exchangesDeclare, exchangesConvert, exchangesDelete)
+	exchangesList, exchangesShow, exchangesDeclare, exchangesAlter, exchangesConvert, exchangesDelete)
 
 var ExchangeColumns = output.Columns[*adminv1.Exchange]{
 	{Name: "name", Get: func(x *adminv1.Exchange) any { return x.GetName() }},
@@ -66,7 +66,10 @@ var exchangesShow = Verb{
 			if stores := r.GetExchange().GetStores(); len(stores) > 0 {
 				shown = append(shown, output.Member{Name: "stores", Value: storeObjects(stores)})
 			}
-			return shown, err
+			if err != nil {
+				return nil, err
+			}
+			return c.withFormer(shown, true)
 		})
 	},
 }

@@ -13,7 +13,7 @@ import (
 )
 
 var QueuesCommand = noun("queues", "queue", "Queues and the messages in them",
-	queuesList, queuesShow, queuesBooks, queuesDeclare, queuesDelete, queuesPurge, queuesMove, queuesConvert,
+	queuesList, queuesShow, queuesBooks, queuesDeclare, queuesAlter, queuesDelete, queuesPurge, queuesMove, queuesConvert,
 	queuesMembers, queuesAddMember, queuesRemoveMember, queuesGrow, queuesShrink, queuesTransferLeadership, queuesRecover,
 	queuesGroups, queuesPeek, queuesGet, queuesPublish, queuesRedrive, queuesPause, queuesResume)
 
@@ -127,7 +127,10 @@ var queuesShow = Verb{
 			o = append(o, output.Member{Name: "bindings", Value: r.GetBindings()},
 				output.Member{Name: "settings", Value: effectiveColumns.Objects(r.GetSettings())},
 				output.Member{Name: "departures", Value: departureColumns.Objects(left.GetDepartures())})
-			return o, err
+			if err != nil {
+				return nil, err
+			}
+			return c.withFormer(o, false)
 		})
 	},
 }
