@@ -18,6 +18,10 @@
 // a number with a decimal point or an exponent is a double, and null is void. An export warns about
 // values that JSON cannot represent, such as NaN or invalid UTF-8.
 //
+// [ParseFiles] reads several files, also in YAML (docs/topology.md). A table of the fields tells it
+// what an unquoted scalar means, and gives the [Schema]. [CheckFiles] checks files without a
+// cluster, and [Definitions.CheckRoutes] verifies the routes that they expect.
+//
 // A [Target] translates an export into what a RabbitMQ takes, and says what becomes of the rest.
 //
 // Only Apply starts goroutines, and it waits for them. Definitions and plans are immutable and safe

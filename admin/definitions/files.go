@@ -21,9 +21,15 @@ type File struct {
 	Data []byte
 }
 
+// maxFiles bounds the files of one change. Each takes memory, however small it is.
+const maxFiles = 10_000
+
 // ParseFiles is [Parse], or with skipInvalid [ParseValid], for files in JSON or YAML. They count as
 // one file with the sections of them all. Either all describe one vhost, or none does.
 func ParseFiles(ctx context.Context, files []File, skipInvalid bool) (*Definitions, error) {
+	if len(files) > maxFiles {
+		return nil, Errors{{Text: fmt.Sprintf("%d files, want at most %d", len(files), maxFiles)}}
+	}
 	return reading{skip: skipInvalid, isYAML: File.IsYAML}.parse(ctx, files)
 }
 
@@ -66,11 +72,11 @@ type reading struct {
 
 // parse returns the definitions of files, or a bounded Errors, or the error of ctx.
 func (r reading) parse(ctx context.Context, files []File) (*Definitions, error) {
-	inYAML, err := r.checkSizes(files)
+	inYAML, yamlSize, err := r.checkSizes(files)
 	if err != nil {
 		return nil, err
 	}
-	all := &fileSet{reading: r, ctx: ctx, yamlLeft: maxYAML}
+	all := &fileSet{reading: r, ctx: ctx, yamlLeft: expansion(yamlSize)}
 	if r.skip {
 		all.wrong.most = maxSkipped
 	}
@@ -99,15 +105,15 @@ func (r reading) parse(ctx context.Context, files []File) (*Definitions, error) 
 }
 
 // checkSizes refuses files that are too large before any is parsed, and tells which are YAML.
-func (r reading) checkSizes(files []File) (inYAML []bool, _ error) {
-	total, totalYAML := 0, 0
+func (r reading) checkSizes(files []File) (inYAML []bool, totalYAML int, _ error) {
+	total := 0
 	for _, f := range files {
 		refuse := func(format string, args ...any) error {
 			return Errors{{Position: Position{File: f.Name}, Text: fmt.Sprintf(format, args...)}}
 		}
 		total += len(f.Data)
 		if total > maxFile {
-			return nil, refuse("%d bytes, want at most %d", total, maxFile)
+			return nil, 0, refuse("%d bytes, want at most %d", total, maxFile)
 		}
 		isYAML := r.isYAML != nil && r.isYAML(f)
 		inYAML = append(inYAML, isYAML)
@@ -116,13 +122,13 @@ func (r reading) checkSizes(files []File) (inYAML []bool, _ error) {
 		}
 		totalYAML += len(f.Data)
 		if len(f.Data) > maxYAMLFile {
-			return nil, refuse("%d bytes, want at most %d in a YAML file; %s", len(f.Data), maxYAMLFile, splitAdvice)
+			return nil, 0, refuse("%d bytes, want at most %d in a YAML file; %s", len(f.Data), maxYAMLFile, splitAdvice)
 		}
 		if totalYAML > maxYAML {
-			return nil, refuse("with this one the YAML files have %d bytes, want at most %d; write large ones as JSON", totalYAML, maxYAML)
+			return nil, 0, refuse("with this one the YAML files have %d bytes, want at most %d; write large ones as JSON", totalYAML, maxYAML)
 		}
 	}
-	return inYAML, nil
+	return inYAML, totalYAML, nil
 }
 
 // fileSet collects the documents of files. A JSON file is one, and a YAML file any number.
@@ -130,7 +136,7 @@ type fileSet struct {
 	reading
 	ctx       context.Context
 	documents []*parser
-	yamlLeft  int // of maxYAML
+	yamlLeft  int // see expansion
 
 	wrong, warnings problems
 	broken          problems // those of wrong that have ended a file

@@ -154,20 +154,26 @@ func (p *parser) topField(name string, at int, v value) {
 	case slices.Contains(OfOneVHost, name):
 		p.own.members = append(p.own.members, member{name: name, at: at, value: v})
 	case !slices.Contains(ignored, name) && !strings.HasPrefix(name, extensionPrefix):
-		p.unknownField(at, name, "no field of definitions", nearest(name, fileShape.names()))
+		p.unknownField(&member{name: name, at: at}, "", "no field of definitions", topFields)
 	}
 }
 
-// unknownField reports a field that is not read. meant is the name that was perhaps meant, or "".
-func (p *parser) unknownField(at int, field, what, meant string) {
+var topFields = fileShape.names()
+
+// unknownField reports a member that is not read. path leads to it, and known are the right names.
+func (p *parser) unknownField(m *member, path, what string, known []string) {
 	list := p.wrong
 	if !p.strict {
 		list, what = p.warnings, what+", ignored"
 	}
-	if meant != "" {
+	if list.full() { // the search for a name is costly
+		list.more++
+		return
+	}
+	if meant := nearest(m.name, known); meant != "" {
 		what += ", did you mean " + meant + "?"
 	}
-	list.add(&Problem{Position: place{p.src, at}.position(), Field: field, Text: what})
+	list.add(&Problem{Position: place{p.src, m.at}.position(), Field: path + m.name, Text: what})
 }
 
 // nearest returns the known name that is most like name, or "" if none is like it.
@@ -243,6 +249,9 @@ func (p *parser) item(k Kind, index int, v *value, partial bool) {
 	} else {
 		sections[k](p, f)
 		f.unknown()
+		if p.strict && (k == Queues || k == Exchanges) {
+			f.misspeltArguments(itemShapes[k].fields["arguments"])
+		}
 	}
 	if p.mistakes() > before && len(p.d.items[k]) == right {
 		p.refuseItem(k, v)
@@ -344,7 +353,7 @@ func (p *parser) checkFormat(oneVHost bool) {
 	}
 	if p.strict {
 		for _, m := range p.own.members {
-			p.unknownField(m.at, m.name, "no field of the definitions of a cluster; move it into an item of vhosts", "")
+			p.unknownField(&m, "", "no field of the definitions of a cluster; move it into an item of vhosts", nil)
 		}
 	}
 	const missing = "missing; want the name of a vhost, because other definitions in the file are of a whole cluster"
@@ -357,177 +366,5 @@ func (p *parser) checkFormat(oneVHost bool) {
 	for _, i := range p.without {
 		p.wrong.add(&Problem{Position: i.where().position(), Field: i.path() + ".vhost", Text: missing})
 		d.items[i.kind()] = slices.DeleteFunc(d.items[i.kind()], func(other item) bool { return other == i })
-	}
-}
-
-// fields reads the members of one item. Its methods report mistakes to p and return zero values.
-type fields struct {
-	p       *parser
-	v       *value
-	section Kind
-	index   int
-	prefix  string // path of v within the item, such as .value
-	known   []string
-	bad     bool
-}
-
-func (f *fields) path() string { return f.origin().path() + f.prefix }
-
-func (f *fields) origin() origin { return origin{place{f.p.src, f.v.at}, f.section, f.index} }
-
-// take returns a member and marks it as known.
-func (f *fields) take(name string) *value {
-	f.known = append(f.known, name)
-	return f.v.get(name)
-}
-
-func (f *fields) reject(v *value, name, want string) {
-	f.bad = true
-	f.p.reject(v, f.path()+"."+name, want)
-}
-
-// refuse is reject for a value of the right kind.
-func (f *fields) refuse(at *value, name, text string) {
-	f.bad = true
-	f.p.wrong.add(&Problem{Position: place{f.p.src, at.at}.position(), Field: f.path() + "." + name, Value: f.p.shown(at), Text: text})
-}
-
-func (f *fields) missing(name, want string) {
-	f.bad = true
-	f.p.wrong.add(&Problem{Position: place{f.p.src, f.v.at}.position(), Field: f.path() + "." + name, Text: "missing; want " + want})
-}
-
-// text returns a required string.
-func (f *fields) text(name string) string {
-	v := f.take(name)
-	if v == nil {
-		f.missing(name, "a string")
-		return ""
-	}
-	return f.string(v, name)
-}
-
-// optional returns a string that may be missing or null.
-func (f *fields) optional(name string) (s string, given bool) {
-	v := f.take(name)
-	if v == nil || v.kind == null {
-		return "", false
-	}
-	return f.string(v, name), true
-}
-
-func (f *fields) string(v *value, name string) string {
-	if v.kind != text {
-		f.reject(v, name, "want a string")
-		return ""
-	}
-	return v.text
-}
-
-func (f *fields) bool(v *value, name string) bool {
-	if v.kind != boolean {
-		f.reject(v, name, "want true or false")
-		return false
-	}
-	return v.text == "true"
-}
-
-// flag returns a boolean, or otherwise if it is missing or null.
-func (f *fields) flag(name string, otherwise bool) bool {
-	v := f.take(name)
-	if v == nil || v.kind == null {
-		return otherwise
-	}
-	return f.bool(v, name)
-}
-
-// tags returns a list of strings, which older versions wrote as one string with commas.
-func (f *fields) tags(v *value, name string) (tags []string) {
-	switch {
-	case v == nil || v.kind == null:
-	case v.kind == text:
-		for t := range strings.SplitSeq(v.text, ",") {
-			if t = strings.TrimSpace(t); t != "" {
-				tags = append(tags, t)
-			}
-		}
-	case v.kind == array:
-		for i := range v.items {
-			tags = append(tags, f.string(&v.items[i], fmt.Sprintf("%s[%d]", name, i)))
-		}
-	default:
-		f.reject(v, name, "want a list of strings")
-	}
-	return tags
-}
-
-func (f *fields) arguments() []byte { return f.table("arguments") }
-
-// table returns an encoded field table; missing, null and [] are an empty one.
-func (f *fields) table(name string) []byte {
-	v := f.take(name)
-	if v == nil || v.kind == null || v.kind == array && len(v.items) == 0 {
-		return nil
-	}
-	if v.kind != object {
-		f.reject(v, name, "want an object")
-		return nil
-	}
-	t, wrong := tableOf(v)
-	if wrong != nil {
-		f.refuse(wrong.value, name+wrong.path, wrong.want)
-		return nil
-	}
-	content := t.Encode()
-	if len(content) > maxArguments && f.p.restores {
-		narrow(wire.TableValue(t))
-		return t.Encode()
-	}
-	if len(content) > maxArguments {
-		f.refuse(v, name, fmt.Sprintf("%d bytes when encoded, want at most %d", len(content), maxArguments))
-		return nil
-	}
-	return content
-}
-
-// raw returns a value that is stored as JSON.
-func (f *fields) raw(v *value, name string) []byte {
-	if v == nil {
-		f.missing(name, "a value")
-		return nil
-	}
-	content := appendValue(nil, v, false)
-	if len(content) > maxRaw && !f.p.restores {
-		f.refuse(v, name, fmt.Sprintf("%d bytes, want at most %d", len(content), maxRaw))
-		return nil
-	}
-	return content
-}
-
-func (f *fields) vhost() (name string, given bool) {
-	name, given = f.optional("vhost")
-	if given && name == "" && !f.bad {
-		f.refuse(f.v.get("vhost"), "vhost", "want the name of a vhost")
-	}
-	return name, given
-}
-
-// unknown reports members that were not read, and would be lost silently.
-func (f *fields) unknown() {
-	if slices.ContainsFunc(f.v.members, func(m member) bool { return !slices.Contains(f.known, m.name) }) {
-		f.unread("no field of " + string(f.section) + " here")
-	}
-}
-
-func (f *fields) unread(what string) {
-	for i := range f.v.members {
-		m := &f.v.members[i]
-		switch {
-		case slices.Contains(f.known, m.name):
-		case !f.p.strict && f.p.warnings.full(): // the search for a name costs more than all else
-			f.p.warnings.more++
-		default:
-			f.p.unknownField(m.at, f.path()+"."+m.name, what, nearest(m.name, f.known))
-		}
 	}
 }

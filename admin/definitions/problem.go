@@ -34,7 +34,7 @@ type source struct {
 	name string
 	data []byte // of JSON, whose places are bytes
 	// lines has the place at which each line of YAML begins. Its places are characters.
-	lines []int
+	lines []int32
 
 	index sync.Once
 	marks []mark // one for every markEvery bytes; built on first use
@@ -80,8 +80,8 @@ func (p place) position() Position {
 	}
 	s := p.src
 	if s.lines != nil {
-		line, _ := slices.BinarySearch(s.lines, p.at+1)
-		return Position{File: s.name, Line: line, Column: p.at - s.lines[line-1] + 1}
+		line, _ := slices.BinarySearch(s.lines, int32(p.at+1))
+		return Position{File: s.name, Line: line, Column: p.at - int(s.lines[line-1]) + 1}
 	}
 	s.index.Do(s.makeMarks)
 	at := min(p.at, len(s.data))

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	clusterpolicy "github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/frontend/federation"
 )
 
 // expectedRoutes is the section of the routes. They define nothing, so it is not among kinds.
@@ -59,7 +60,7 @@ func (p *parser) route(f *fields) {
 func (d *Definitions) HasRoutes() bool { return len(d.routes) > 0 }
 
 // CheckRoutes verifies the expected routes in after, the state as it is once d is applied. The error
-// is an [Errors]. Queues that belong to a client's connection or session are left out, so that the
+// is an [Errors]. What the broker has made for a link, a session or a client is left out, so that the
 // result does not depend on who is connected.
 func (d *Definitions) CheckRoutes(after *meta.State, rules clusterpolicy.Rules) error {
 	var wrong problems
@@ -67,12 +68,12 @@ func (d *Definitions) CheckRoutes(after *meta.State, rules clusterpolicy.Rules) 
 		var v *routing.VHost
 		if after.VHost(vhost) != nil {
 			t := topology{
-				exchanges: slices.Collect(after.ExchangesIn(vhost)),
+				exchanges: slices.DeleteFunc(slices.Collect(after.ExchangesIn(vhost)), func(x *meta.Exchange) bool { return federation.IsOwn(x.Arguments) }),
 				bindings:  slices.Collect(after.BindingsIn(vhost)),
 				policies:  clusterpolicy.Of(after, vhost).Under(rules),
 			}
 			for q := range after.QueuesIn(vhost) {
-				if after.Lasts(q, meta.ThroughExport) && q.Role() == meta.RoleOrdinary {
+				if !ownQueue(q) {
 					t.queues = append(t.queues, q)
 				}
 			}
@@ -114,7 +115,7 @@ type topology struct {
 }
 
 // compile builds what the broker routes by. It has no stores, so a delayed message goes on at once.
-// The builder refuses only the bindings of queues that were left out, and what routes nothing in the
+// The builder refuses only the bindings of what was left out, and what routes nothing in the
 // broker either.
 func (t *topology) compile(vhost string) *routing.VHost {
 	b := routing.NewBuilder()
@@ -148,12 +149,7 @@ func (r *route) verify(v *routing.VHost) *Problem {
 	case v.Exchange(r.exchange) == nil:
 		return r.problem(".exchange", quote(r.exchange), "there is no such exchange")
 	}
-	var reached []string
-	found, _ := v.RouteMessage(nil, v.Exchange(r.exchange), &r.message)
-	for _, q := range found {
-		reached = append(reached, q.Def.Name)
-	}
-	slices.Sort(reached)
+	reached := r.reached(v)
 	var differences []string
 	if missed := without(r.queues, reached); len(missed) > 0 {
 		differences = append(differences, "does not reach "+listed(missed))
@@ -169,6 +165,16 @@ func (r *route) verify(v *routing.VHost) *Problem {
 		text += "; it passes the exchanges " + listed(way)
 	}
 	return r.problem("", "", text)
+}
+
+// reached names the queues that get the message, sorted.
+func (r *route) reached(v *routing.VHost) (names []string) {
+	queues, _ := v.RouteMessage(nil, v.Exchange(r.exchange), &r.message)
+	for _, q := range queues {
+		names = append(names, q.Def.Name)
+	}
+	slices.Sort(names)
+	return names
 }
 
 // way names the exchanges that the message passes.

@@ -44,7 +44,7 @@ func (p *parser) vhost(f *fields) {
 		inner := &fields{p: p, v: m, section: f.section, index: f.index, prefix: ".metadata"}
 		vhostProperties(v, inner)
 		f.bad = f.bad || inner.bad
-		inner.unread("metadata that has no meaning here")
+		inner.unknown()
 	} else if m != nil && m.kind != null {
 		f.reject(m, "metadata", "want an object")
 	}
@@ -225,6 +225,7 @@ func (p *parser) parameter(f *fields) {
 		p.checked(f, r, err)
 		return
 	}
+	f.checkLink(&checked, r.restriction)
 	if why := cluster.IdleParameter(&checked); why != "" {
 		p.warn(r.at, r.path(), why)
 	}
@@ -303,6 +304,7 @@ func policyOf(f *fields, operator bool) *policy {
 		f.reject(d, "definition", "want an object")
 	} else {
 		d, dropped = f.withoutDropped(d, operator)
+		f.misspeltKeys(d)
 		r.Definition = f.raw(d, "definition")
 	}
 	if v := f.take("priority"); v != nil && v.kind != null {

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	clusterpolicy "github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/units"
 )
 
 // form is what a field takes.
@@ -33,6 +34,7 @@ type shape struct {
 	form     form
 	about    string   // for editors
 	required bool     // in its object
+	also     []string // further types of JSON that it takes, such as null
 	words    []string // the values of a wordForm, if they are few
 	item     *shape   // of a list
 	fields   shapes   // of an object
@@ -61,23 +63,35 @@ func required(s *shape) *shape {
 	return &c
 }
 
+// or returns s with further types of JSON.
+func (s *shape) or(types ...string) *shape {
+	c := *s
+	c.also = slices.Concat(s.also, types)
+	return &c
+}
+
 func listOf(about string, item *shape) *shape {
 	return &shape{form: listForm, about: about, item: item}
 }
 
-// record is an object with no other members than those of the groups.
+// record is an object with no other members than those of the groups. Null stands for a missing one.
 func record(groups ...shapes) *shape {
-	s := &shape{form: objectForm, fields: shapes{}}
-	for _, g := range groups {
-		maps.Copy(s.fields, g)
+	s := openRecord("", groups...)
+	s.others = nil
+	for name, field := range s.fields {
+		if !field.required && field.form != anyForm && field.form != unreadForm {
+			s.fields[name] = field.or("null")
+		}
 	}
 	return s
 }
 
 // openRecord is an object that may have any other members too.
 func openRecord(about string, groups ...shapes) *shape {
-	s := record(groups...)
-	s.about, s.others = about, anything
+	s := &shape{form: objectForm, about: about, fields: shapes{}, others: anything}
+	for _, g := range groups {
+		maps.Copy(s.fields, g)
+	}
 	return s
 }
 
@@ -139,6 +153,11 @@ func policyKeyShapes() shapes {
 			group[key] = s
 		}
 	}
+	for key, s := range group {
+		if s.form == integerForm && (units.OfKey(key, "1s") != nil || units.OfKey(key, "1MiB") != nil) {
+			group[key] = s.or("string")
+		}
+	}
 	return group
 }
 
@@ -151,7 +170,7 @@ var (
 
 	inVHostField = shapes{"vhost": described(nameForm, "The virtual host. A file for one virtual host leaves it out.")}
 
-	limitsShape = &shape{form: objectForm, about: "Limits by name, such as max-connections.", others: &shape{form: integerForm}}
+	limitsShape = &shape{form: objectForm, about: "Limits by name, such as max-connections.", also: []string{"array"}, others: &shape{form: integerForm}}
 
 	vhostFields = shapes{
 		"description":             described(proseForm, "What the virtual host is for."),
@@ -197,6 +216,9 @@ var (
 	}
 )
 
+// emptyTable is the type that RabbitMQ writes for arguments if there are none.
+const emptyTable = "array"
+
 // itemShapes describe the items of each section.
 var itemShapes = map[Kind]*shape{
 	VHosts: vhostShape,
@@ -224,31 +246,32 @@ var itemShapes = map[Kind]*shape{
 	Exchanges: record(inVHostField, declaredFields, shapes{
 		"type":      required(oneOf("How it routes.", exchanges.Names()...)),
 		"internal":  described(flagForm, "Whether clients are kept from publishing to it."),
-		"arguments": exchangeArguments,
+		"arguments": exchangeArguments.or(emptyTable),
 	}),
 	Queues: record(inVHostField, declaredFields, shapes{
 		"type":      oneOf("The same as the argument x-queue-type.", meta.TypeClassic, meta.TypeQuorum, meta.TypeStream, "undefined"),
-		"arguments": queueArguments,
+		"arguments": queueArguments.or(emptyTable),
 	}),
 	Bindings: record(inVHostField, shapes{
 		"source":           required(described(nameForm, "The exchange that messages come from.")),
 		"destination":      required(described(nameForm, "The queue or exchange that they go to.")),
 		"destination_type": required(oneOf("What the destination is.", "queue", "exchange")),
 		"routing_key":      described(nameForm, "The binding key. In YAML, put quotes around one that begins with # or *."),
-		"arguments":        openRecord("For a headers exchange, x-match and the headers.", all(anyName, "x-match")),
+		"arguments":        openRecord("For a headers exchange, x-match and the headers.", all(anyName, "x-match")).or(emptyTable),
 		"properties_key":   unread,
 	}),
 	expectedRoutes: record(inVHostField, shapes{
 		"exchange":    required(described(nameForm, `Where the message is published; "" is the default exchange.`)),
 		"routing_key": described(nameForm, "The routing key of the message."),
-		"headers":     openRecord("The headers of the message.", all(listOf("Further routing keys.", anyName), "CC", "BCC")),
+		"headers":     openRecord("The headers of the message.", all(listOf("Further routing keys.", anyName), "CC", "BCC")).or(emptyTable),
 		"queues":      required(listOf("All the queues that get the message; [] for none.", anyName)),
 	}),
 }
 
 // fileShape describes the top level of a file.
 var fileShape = func() *shape {
-	s := record(all(unread, ignored...), shapes{formatField: oneOf("What the file describes.", formatCluster, formatVHost)})
+	s := record(all(unread, ignored...))
+	s.fields[formatField] = oneOf("What the file describes.", formatCluster, formatVHost)
 	for _, name := range OfOneVHost {
 		s.fields[name] = vhostShape.fields[name]
 	}
@@ -259,4 +282,6 @@ var fileShape = func() *shape {
 }()
 
 // names returns the names of an object's fields, sorted.
-func (s *shape) names() []string { return slices.Sorted(maps.Keys(s.fields)) }
+func (s *shape) names() []string { return s.fields.names() }
+
+func (g shapes) names() []string { return slices.Sorted(maps.Keys(g)) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -13,6 +14,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/brokerd/brokerd/internal/textfile"
 )
 
 // The YAML library builds the whole tree of a document, at some 170 bytes for each name and value.
@@ -23,6 +26,29 @@ const (
 	// maxYAML bounds all YAML files of one change in bytes, as they are and with aliases expanded.
 	maxYAML = 32 << 20
 )
+
+// expansion returns the bytes to which aliases may expand YAML files of some size.
+func expansion(size int) int { return min(1<<20+64*size, maxYAML) }
+
+// WorkingMemory returns an upper estimate of the bytes that parsing takes for the YAML among files.
+// It is 0 for files that are refused at once.
+func WorkingMemory(files []File) int64 {
+	const bytesPerNode, copies = 200, 4
+	inYAML, size, err := reading{isYAML: File.IsYAML}.checkSizes(files)
+	if err != nil || size == 0 {
+		return 0
+	}
+	nodes := 0
+	for i, f := range files {
+		if inYAML[i] {
+			nodes = max(nodes, min(mostNodes(textfile.UTF8(f.Data)), maxYAMLNodes))
+		}
+	}
+	if slices.ContainsFunc(files, func(f File) bool { return bytes.IndexByte(f.Data, '&') >= 0 }) { // an anchor
+		size = expansion(size)
+	}
+	return int64(bytesPerNode*nodes + copies*size)
+}
 
 const splitAdvice = "split it into the files of a directory, or write it as JSON"
 
@@ -35,6 +61,7 @@ func readYAML(f File, each func(*source, *yaml.Node) error) error {
 	if err := src.indexYAML(data); err != nil {
 		return err
 	}
+	tidyYAML(data)
 	if mostNodes(data) > maxYAMLNodes {
 		return &Problem{Position: Position{File: f.Name}, Text: fmt.Sprintf("too many names and values, want at most %d in a YAML file; %s", maxYAMLNodes, splitAdvice)}
 	}
@@ -56,13 +83,36 @@ func readYAML(f File, each func(*source, *yaml.Node) error) error {
 	}
 }
 
+// tidyYAML changes in place what is valid YAML and the library refuses: the directive of version
+// 1.2, and tabs in a line that is blank or has only a comment. Within a block of text such a line is
+// content, so this stops where one may begin.
+func tidyYAML(data []byte) {
+	for line := range bytes.Lines(data) {
+		content := bytes.TrimLeft(line, " \t\r\n")
+		switch {
+		case bytes.HasPrefix(line, []byte("%YAML 1.2")):
+			copy(line, "%YAML 1.1")
+		case len(content) == 0 || content[0] == '#':
+			for i := range len(line) - len(content) {
+				if line[i] == '\t' {
+					line[i] = ' '
+				}
+			}
+		case bytes.ContainsAny(content, "|>") && blockStart.Match(content):
+			return
+		}
+	}
+}
+
+var blockStart = regexp.MustCompile(`(^|\s)[|>][-+0-9]*(\s|$)`)
+
 // isEmpty reports whether nothing at all stands in the place of a value.
 func isEmpty(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Style == 0 && n.Value == "" }
 
 // indexYAML notes where lines begin. It refuses the characters that the library would refuse without
 // a position, or would read otherwise than an editor shows them.
 func (s *source) indexYAML(data []byte) error {
-	s.lines = []int{0}
+	s.lines = make([]int32, 1, bytes.Count(data, []byte("\n"))+2)
 	at, indenting := 0, true
 	for i := 0; i < len(data); at++ {
 		r, n := utf8.DecodeRune(data[i:])
@@ -71,7 +121,7 @@ func (s *source) indexYAML(data []byte) error {
 		why := ""
 		switch {
 		case r == '\n', r == '\r' && !bytes.HasPrefix(data[i:], []byte("\n")):
-			s.lines = append(s.lines, at+1)
+			s.lines = append(s.lines, int32(at+1))
 			indenting = true
 			continue
 		case r == '\t', r == '\r', r == ' ':
@@ -87,12 +137,14 @@ func (s *source) indexYAML(data []byte) error {
 		}
 		indenting = indenting && (r == ' ' || r == '-')
 	}
-	s.lines = append(s.lines, at+1) // so that the last line has an end
+	s.lines = append(s.lines, int32(at+1)) // so that the last line has an end
 	return nil
 }
 
 // offset returns the place of a node.
-func (s *source) offset(n *yaml.Node) int { return s.lines[min(n.Line, len(s.lines))-1] + n.Column - 1 }
+func (s *source) offset(n *yaml.Node) int {
+	return int(s.lines[min(n.Line, len(s.lines))-1]) + n.Column - 1
+}
 
 // mostNodes returns an upper bound for the nodes and comments that the library makes of data. Each
 // needs one of a few signs. For a usual file the bound is close.
@@ -170,6 +222,8 @@ func explainSyntax(problem, line string) string {
 	switch {
 	case strings.Contains(indentation, "\t"), has("tab character"):
 		return "a tab in the indentation; indent with spaces"
+	case strings.HasPrefix(line, "```"):
+		return "a code fence of Markdown; remove this line"
 	case has("unknown anchor"):
 		return "an alias without an anchor before it in this file; put quotes around text that begins with *"
 	case has("alphabetic or numeric"):
@@ -184,8 +238,6 @@ func explainSyntax(problem, line string) string {
 		return "a quote that is not closed"
 	case has("expected key", "'-' indicator", "expected ':'", "document start"):
 		return problem + "; check the indentation, the quotes, and the space after each colon"
-	case has("incompatible YAML"):
-		return "remove the directive %YAML"
 	}
 	return problem
 }

@@ -19,7 +19,7 @@ import (
 // A mistake within an item refuses that item. Errors that the methods return end the file.
 type converter struct {
 	p    *parser
-	left *int // what remains of maxYAML
+	left *int // what remains of the expansion
 
 	path   []string // to the current value, such as queues, [3], .name
 	values int      // in the current item
@@ -29,8 +29,12 @@ type converter struct {
 // yamlMember is a member of a mapping, with its merge keys resolved.
 type yamlMember struct{ key, value *yaml.Node }
 
-// nodeCost is what a value counts towards maxYAML besides its text.
-const nodeCost = 4
+// What counts towards the expansion besides text. Items and documents stay in memory.
+const (
+	nodeCost     = 4
+	itemCost     = 128
+	documentCost = 256
+)
 
 // document parses the top level.
 func (c *converter) document(root *yaml.Node) error {
@@ -38,6 +42,7 @@ func (c *converter) document(root *yaml.Node) error {
 		return c.fatal(root, "want sections of definitions, such as queues: and bindings:")
 	}
 	c.p.at = c.p.src.offset(root)
+	*c.left -= documentCost
 	before := c.p.mistakes()
 	members, err := c.members(root)
 	if err != nil {
@@ -81,6 +86,7 @@ func (c *converter) section(k Kind, list *yaml.Node) error {
 			return err
 		}
 		c.path, c.values = append(c.path[:1], "["+strconv.Itoa(index)+"]"), 0
+		*c.left -= itemCost
 		before := c.p.mistakes()
 		v, err := c.value(n, itemShapes[k])
 		switch {
@@ -121,7 +127,7 @@ func (c *converter) spend(n *yaml.Node) error {
 	c.values++
 	switch {
 	case *c.left < 0:
-		return c.fatal(n, fmt.Sprintf("with their aliases written out, the YAML files have more than %d bytes", maxYAML))
+		return c.fatal(n, "too many definitions for YAML, with its aliases written out; use fewer aliases, or write large files as JSON")
 	case c.values > 2*wire.MaxRequestValues: // names count too
 		return c.fatal(n, fmt.Sprintf("want at most %d values in it", wire.MaxValues))
 	case c.depth > maxNesting:
@@ -337,6 +343,9 @@ func (c *converter) scalar(n *yaml.Node, f form) (kind, string) {
 	if unclear != "" {
 		return refuse(unclear)
 	}
+	if k == boolean {
+		return k, strings.ToLower(typed)
+	}
 	return k, typed
 }
 
@@ -346,19 +355,19 @@ func (c *converter) continues(n *yaml.Node) bool {
 	if n.Line >= len(src.lines) || !strings.ContainsAny(n.Value, " \n") {
 		return false
 	}
-	return src.offset(n)+utf8.RuneCountInString(n.Value) >= src.lines[n.Line]
+	return src.offset(n)+utf8.RuneCountInString(n.Value) >= int(src.lines[n.Line])
 }
 
-// kindOf types an unquoted scalar by itself, as for a header. It is a number or a boolean only if an
+// kindOf types an unquoted scalar by itself, as for a header. It is a number only if an
 // export would write that in the same way. Other spellings may be either, so unclear says what to do.
 func kindOf(typed string) (k kind, unclear string) {
 	switch {
-	case typed == "true", typed == "false":
+	case slices.Contains([]string{"true", "True", "TRUE", "false", "False", "FALSE"}, typed):
 		return boolean, ""
 	case typed == "null", typed == "~":
 		return null, ""
-	case isNull(typed), strings.EqualFold(typed, "true"), strings.EqualFold(typed, "false"):
-		return null, fmt.Sprintf("may be text or not; write %q for text, or else %s", typed, strings.ToLower(typed))
+	case isNull(typed):
+		return null, "may be text or no value; put quotes around text, or write null"
 	case !yamlNumber.MatchString(typed):
 		return text, ""
 	case jsonNumber.MatchString(typed) && isShortest(typed):

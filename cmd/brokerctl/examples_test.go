@@ -37,7 +37,8 @@ var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup cre
 	"standby follow": true, "standby status": true, "standby switchover": true, "standby promote": true, "standby rescue": true, "standby detach": true,
 	"standby hand-back": true,
 	"nodes stop":        true, "nodes reset": true, "stop_app": true, "reset": true, "force_reset": true, "stop": true, "shutdown": true,
-	"migrate trial": true, "migrate trial status": true, "migrate trial stop": true, "migrate trial clear": true}
+	"migrate trial": true, "migrate trial status": true, "migrate trial stop": true, "migrate trial clear": true,
+	"definitions check": true, "definitions schema": true}
 
 // restless are the commands whose stats change from run to run: their golden files have 0 for each
 // number.

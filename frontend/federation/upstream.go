@@ -82,6 +82,18 @@ func readUpstream(p *meta.Parameter) *upstream {
 	return u
 }
 
+// CheckAlone makes those checks of an upstream or a set that need no cluster. It accepts other
+// parameters.
+func CheckAlone(p *meta.Parameter) (err error) {
+	switch p.Component {
+	case upstreamKey:
+		err = readUpstream(p).err
+	case setKey:
+		_, err = readSet(p)
+	}
+	return err
+}
+
 // whyDisabled returns why the links to u do not run, or "".
 func (u *upstream) whyDisabled(clusterID string) string {
 	switch {

@@ -45,13 +45,16 @@ func (f *Fields) Fail(key, want string) {
 	}
 }
 
+// UnknownKey is the Value of an error about a key that does not exist. Its Want lists those that do.
+const UnknownKey = "an unknown key"
+
 // Err returns a *cluster.ArgumentError for a key that no method has asked for, or else for the
 // first mistake. The unknown key comes first because a misspelled key is also a missing one.
 func (f *Fields) Err() error {
 	for _, key := range slices.Sorted(maps.Keys(f.values)) {
 		if !f.known[key] {
 			return &cluster.ArgumentError{Entity: f.entity, Field: fmt.Sprintf("%.80s", redact.Passwords(key)),
-				Value: "an unknown key", Want: "one of " + strings.Join(slices.Sorted(maps.Keys(f.known)), ", ")}
+				Value: UnknownKey, Want: "one of " + strings.Join(slices.Sorted(maps.Keys(f.known)), ", ")}
 		}
 	}
 	return f.err

@@ -32,11 +32,35 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 			return to.Address == from.Address && links.VHostOf(to) == links.VHostOf(from) && to.Hostname10() == from.Hostname10()
 		}
 		if slices.ContainsFunc(s.destination.uris, same) && (s.feedsItself() || from.Local() && s.routesBack(links.VHostOf(from))) {
-			return &cluster.ArgumentError{Entity: Component, Field: "dest-uri", Value: "a shovel that feeds itself",
-				Want: "a destination from which messages do not come back to the source"}
+			return errFeedsItself()
 		}
 	}
 	links.WarnOfUnknown(p)
+	return nil
+}
+
+func errFeedsItself() error {
+	return &cluster.ArgumentError{Entity: Component, Field: "dest-uri", Value: "a shovel that feeds itself",
+		Want: "a destination from which messages do not come back to the source"}
+}
+
+// CheckAlone makes those checks of a shovel that need no cluster. It accepts other parameters.
+func CheckAlone(p *meta.Parameter) error {
+	if p.Component != Component {
+		return nil
+	}
+	d, err := parse(p.Value, false)
+	if err != nil {
+		return err
+	}
+	for _, from := range d.source.uris {
+		same := func(to link.URI) bool {
+			return to.Address == from.Address && to.VHost == from.VHost && to.Hostname10() == from.Hostname10()
+		}
+		if slices.ContainsFunc(d.destination.uris, same) && d.feedsItself() {
+			return errFeedsItself()
+		}
+	}
 	return nil
 }
 

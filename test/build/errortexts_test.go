@@ -19,6 +19,7 @@ import (
 // All other code asks errors.Is or errors.As.
 var textReaders = map[string]string{
 	// Texts of other programs.
+	"admin/definitions.syntaxProblem":   "the YAML library has the line and the cause only in its text",
 	"admin/doctor.LinkRemedy":           "replies of the other broker, and crypto/tls",
 	"admin/standby.ask":                 "gRPC's handshake, and releases that know no standby",
 	"frontend/federation.declareBuffer": "the reply of the upstream broker",
@@ -27,9 +28,10 @@ var textReaders = map[string]string{
 	"node/spans.rejected":               "the OTLP exporter's count of rejected spans",
 
 	// Texts that released nodes send or have stored, with nothing else to go by.
-	"admin.flushRecords":         "Recorder.error is exactly records.ErrSlow",
-	"admin/http/api.replyCodeOf": "the name of an AMQP reply code begins a gRPC status",
-	"admin/standby.mayPromote":   "the stored report ends with the primary's refusal",
+	"admin.flushRecords":                 "Recorder.error is exactly records.ErrSlow",
+	"admin/http/api.replyCodeOf":         "the name of an AMQP reply code begins a gRPC status",
+	"admin/standby.mayPromote":           "the stored report ends with the primary's refusal",
+	"cmd/brokerctl/internal/ctl.explain": "a node that ignores the field files finds no definitions",
 
 	// No decision depends on the words.
 	"admin/standby.follow":          "stores a failure once",

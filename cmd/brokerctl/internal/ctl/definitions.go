@@ -11,8 +11,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var DefinitionsCommand = noun("definitions", "definition", "Export and import definitions in RabbitMQ's JSON format",
-	definitionsExport, definitionsImport, definitionsDiff, definitionsApply)
+var DefinitionsCommand = noun("definitions", "definition", "Export, check and apply definitions: RabbitMQ's JSON, or YAML",
+	definitionsExport, definitionsImport, definitionsDiff, definitionsApply, definitionsCheck, definitionsSchema)
 
 // MaxDefinitions is the largest definitions file, in bytes, that fits a request.
 const MaxDefinitions = client.MaxRequest - 64<<10
@@ -157,8 +157,8 @@ var definitionsImport = Verb{
 		"replaces users, permissions, policies and parameters. An invalid file changes nothing, unless you pass\n" +
 		"--skip-invalid.\n\n" +
 		"With --vhost, import, diff and apply treat the file as the export of one virtual host, including its\n" +
-		"description, tags, default queue type and limits. A file must be smaller than 256 MiB, or 512 MiB for\n" +
-		"definitions.load.",
+		"description, tags, default queue type and limits. FILE is JSON, YAML or a directory of such files. JSON must\n" +
+		"be smaller than 256 MiB, or 512 MiB for definitions.load. A YAML file may have 4 MiB.",
 	Example: "brokerctl definitions import definitions.json\nbrokerctl definitions import --file definitions.json --output json\n" +
 		"brokerctl definitions import definitions.json --skip-invalid",
 	Args: AtMost(1, "one file"),

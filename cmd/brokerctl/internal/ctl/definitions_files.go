@@ -16,14 +16,7 @@ import (
 // run the path, as messages show it, and at least one file.
 func withDefinitions(run func(c *Call, name string, files []*adminv1.DefinitionFile) error) func(*Call) error {
 	return func(c *Call) error {
-		path, err := c.flagOrArgument("file")
-		if err != nil {
-			return err
-		}
-		if path == "" {
-			return Usagef("name the file: %s FILE (- for standard input)", c.Cmd.CommandPath())
-		}
-		read, err := c.readDefinitions(path)
+		path, read, err := c.namedDefinitions()
 		if err != nil {
 			return err
 		}
@@ -33,6 +26,19 @@ func withDefinitions(run func(c *Call, name string, files []*adminv1.DefinitionF
 		}
 		return run(c, ShownPath(path), files)
 	}
+}
+
+// namedDefinitions reads the file or the directory that the command line names.
+func (c *Call) namedDefinitions() (path string, _ []definitions.File, _ error) {
+	path, err := c.flagOrArgument("file")
+	if err != nil {
+		return "", nil, err
+	}
+	if path == "" {
+		return "", nil, Usagef("name the file: %s FILE (- for standard input)", c.Cmd.CommandPath())
+	}
+	files, err := c.readDefinitions(path)
+	return path, files, err
 }
 
 func (c *Call) readDefinitions(path string) ([]definitions.File, error) {
