@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/internal/slots"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -35,6 +36,9 @@ type workload struct {
 // awaitTurn returns a claim that the caller must release, or nil if the call needs none.
 func (w *workload) awaitTurn(ctx context.Context, owner slots.Owner, method string, request any) (*slots.Claim, error) {
 	bytes := workingMemory[method]
+	if r, ok := request.(definitionsRequest); ok {
+		bytes = definitions.WorkingMemory(filesOf(r))
+	}
 	redrive, _ := request.(*adminv1.RedriveMessagesRequest)
 	paced := redrive.GetRate() > 0 // it mostly sleeps, and may take hours
 	if bytes == 0 || paced {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -40,4 +41,29 @@ func TestCostlyCallsTakeTurns(t *testing.T) {
 		time.Sleep(time.Minute) // enough fake time for all turns
 		expect(22)
 	})
+}
+
+// TestLargeYAMLTakesTurns: its tree needs far more memory than the request has reserved.
+func TestLargeYAMLTakesTurns(t *testing.T) {
+	for name, want := range map[string]int32{"large.yaml": 3, "large.json": 5} {
+		synctest.Test(t, func(t *testing.T) {
+			w := workload{memoryLimit: func() int64 { return 512 << 20 }}
+			content := []byte("queues:\n" + strings.Repeat("- name: q\n", 80_000))
+			request := &adminv1.DiffDefinitionsRequest{Files: []*adminv1.DefinitionFile{{Name: name, Content: content}}}
+			var begun atomic.Int32
+			for range 5 {
+				go func() {
+					turn, _ := w.awaitTurn(t.Context(), slots.Owner{Name: "u"}, adminv1.DefinitionService_DiffDefinitions_FullMethodName, request)
+					defer turn.Release()
+					begun.Add(1)
+					time.Sleep(time.Second)
+				}()
+			}
+			synctest.Wait()
+			if got := begun.Load(); got != want {
+				t.Errorf("%s: %d calls have begun, want %d", name, got, want)
+			}
+			time.Sleep(time.Minute)
+		})
+	}
 }
