@@ -442,7 +442,7 @@ cluster:
 #  commit_timeout: 5s
 
 definitions:
-## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep default_user.
+## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, a YAML file, or a directory whose *.json files, or else its YAML files, are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep default_user.
 #  load: ""
 ## Where to fetch the definitions, in place of definitions.load. If that fails, a cluster that is in use goes on with the last good copy, and a new one does not start.
 #  url: ""

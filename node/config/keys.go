@@ -487,7 +487,7 @@ var generalKeys = slices.Concat([]Key{
 		Help: "Time a topology change (a declare, a bind) may take before the client gets an error."},
 	{Name: "definitions.load", Default: "", Flag: "definitions-load",
 		kind: text(func(c *Config) *string { return &c.Definitions.Load }, 0, 4096),
-		Help: "Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep `default_user`."},
+		Help: "Definitions to import before clients are served: a JSON file as RabbitMQ exports it, a YAML file, or a directory whose *.json files, or else its YAML files, are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep `default_user`."},
 	secretURL("definitions.url", func(c *Config) *string { return &c.Definitions.URL },
 		"Where to fetch the definitions, in place of `definitions.load`. If that fails, a cluster that is in use goes on with the last good copy, and a new one does not start."),
 }, providerTLSKeys("definitions", func(c *Config) *ProviderTLS { return &c.Definitions.TLS }), []Key{
