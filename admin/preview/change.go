@@ -25,6 +25,8 @@ type Change struct {
 	Unset            []*meta.Parameter // the parameters that are deleted
 	// Removed says that the vhost itself is deleted. No other field counts then.
 	Removed bool
+	// Stepwise says that the change takes several entries of the metadata's log.
+	Stepwise bool
 }
 
 // Topology is a part of a virtual host.
