@@ -151,7 +151,7 @@ func (b *Broker) DeclareLike(ctx context.Context, like *meta.Queue, x *meta.Exch
 	}
 	q := meta.Queue{VHost: like.VHost, Name: like.Name, Type: like.Type, Durable: true, AutoDelete: like.AutoDelete, Arguments: like.Arguments,
 		Creator: like.Creator, TwoPriorities: like.TwoPriorities, StrictPriorities: like.StrictPriorities, Paused: like.Paused,
-		NamedQuorum: like.NamedQuorum, Former: like.Former}
+		NamedQuorum: like.NamedQuorum, Former: like.Former, ManagedBy: like.ManagedBy}
 	leader := b.leaders.PlaceInTurn(int(uint16(like.ID))).Node
 	declare := func() (meta.Result, error) {
 		if x == nil {

@@ -33,7 +33,19 @@ func (a *Access) Revive(shelf *meta.Queue) error {
 	if err != nil {
 		return err
 	}
-	return a.RestoreFormer(was.Name, false, shelf.Arguments, shelf.Former)
+	if err := a.RestoreFormer(was.Name, false, shelf.Arguments, shelf.Former); err != nil {
+		return err
+	}
+	return a.restoreOwner(&meta.Queue{VHost: a.vhost, Name: was.Name}, shelf.ManagedBy)
+}
+
+// restoreOwner gives an object that is declared again the owner that it had, unless it has another.
+func (a *Access) restoreOwner(object meta.Entity, owner string) error {
+	if owner == "" || meta.ManagedBy(a.State().Namesake(object)) != "" {
+		return nil
+	}
+	_, err := a.propose(meta.SetManagedBy{Object: object, Name: owner})
+	return err
 }
 
 func (a *Access) reviveExchange(x *meta.Exchange, replicated bool) error {
@@ -43,6 +55,9 @@ func (a *Access) reviveExchange(x *meta.Exchange, replicated bool) error {
 		return err
 	}
 	if err := a.RestoreFormer(x.Name, true, x.Arguments, x.Former); err != nil {
+		return err
+	}
+	if err := a.restoreOwner(x, x.ManagedBy); err != nil {
 		return err
 	}
 	if store := a.State().AnyQueue(a.vhost, x.StoreName()); store != nil && store.Group == 0 && replicated {
@@ -64,8 +79,11 @@ func (a *Access) Rebind(was *meta.Shelved) (bound uint32, failed []string) {
 		args, _ := wire.ParseTable(b.Arguments) // checked when it was bound
 		if err := bind(BindingSpec{Source: b.Source, Destination: b.Destination, RoutingKey: b.RoutingKey, Arguments: args}); err != nil {
 			failed = append(failed, fmt.Sprintf("the binding from exchange '%s' with key '%s' is missing: %v", b.Source, b.RoutingKey, err))
-		} else {
-			bound++
+			continue
+		}
+		bound++
+		if err := a.restoreOwner(b, b.ManagedBy); err != nil {
+			failed = append(failed, fmt.Sprintf("the binding from exchange '%s' with key '%s' lacks its owner: %v", b.Source, b.RoutingKey, err))
 		}
 	}
 	return bound, failed

@@ -23,6 +23,9 @@ func (b *Backup) RestoreQueue(ctx context.Context, conn grpc.ClientConnInterface
 	if err != nil {
 		return r.progress, err
 	}
+	if to != name {
+		delete(declaration, ownerField) // see withoutOwners
+	}
 	_, err = adminv1.NewQueueServiceClient(conn).GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: o.VHost, Name: to})
 	missing := status.Code(err) == codes.NotFound
 	if missing {

@@ -215,6 +215,11 @@ func (r *restoration) define(ctx context.Context) error {
 				return err
 			}
 		}
+		if r.opts.As != r.opts.VHost {
+			if data, err = withoutOwners(data); err != nil {
+				return err
+			}
+		}
 		v.Name, request.Vhost = r.opts.As, r.opts.As
 		repeated, err := r.begin(ctx)
 		if err != nil {

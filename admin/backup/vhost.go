@@ -21,6 +21,7 @@ func ofVHost(data []byte, name string) (*adminv1.VHost, []byte, error) {
 		Description string   `json:"description"`
 		Tags        []string `json:"tags"`
 		QueueType   string   `json:"default_queue_type"`
+		Owner       string   `json:"brokerd_owner"`
 		Metadata    struct {
 			Protected     bool `json:"protected_from_deletion"`
 			MergePolicies bool `json:"merge_policies"`
@@ -33,7 +34,7 @@ func ofVHost(data []byte, name string) (*adminv1.VHost, []byte, error) {
 	for _, v := range vhosts {
 		if v.Name == name {
 			vhost = &adminv1.VHost{Name: name, Description: v.Description, Tags: v.Tags, Protected: v.Metadata.Protected,
-				MergePolicies: &v.Metadata.MergePolicies}
+				MergePolicies: &v.Metadata.MergePolicies, Owner: v.Owner}
 			if v.QueueType != "undefined" {
 				vhost.DefaultQueueType = v.QueueType
 			}
@@ -45,6 +46,9 @@ func ofVHost(data []byte, name string) (*adminv1.VHost, []byte, error) {
 	one := map[string]any{"rabbitmq_definition_format": "single_virtual_host"}
 	if vhost.DefaultQueueType != "" {
 		one["default_queue_type"] = vhost.DefaultQueueType // for the import's type warning
+	}
+	if vhost.Owner != "" {
+		one[ownerField] = vhost.Owner
 	}
 	for _, section := range vhostSections {
 		var items []map[string]json.RawMessage

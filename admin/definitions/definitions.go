@@ -173,7 +173,7 @@ func (d *Definitions) appendSection(b []byte, k Kind) []byte {
 		}
 	}
 	b = appendArray(b, items, func(b []byte, i item) []byte {
-		return i.appendJSON(append(b, '\n'), d.VHost == "" && !d.detached)
+		return appendOwned(append(b, '\n'), i, d.VHost == "" && !d.detached)
 	})
 	if len(items) > 0 {
 		b = slices.Insert(b, len(b)-1, '\n') // the closing bracket gets its own line

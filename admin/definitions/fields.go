@@ -18,6 +18,7 @@ type fields struct {
 	prefix  string // path of v within the item, such as .value
 	known   []string
 	bad     bool
+	owner   string // see owned
 }
 
 func (f *fields) path() string { return f.origin().path() + f.prefix }

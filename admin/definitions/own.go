@@ -3,7 +3,7 @@ package definitions
 import "slices"
 
 // OfOneVHost lists the top-level fields that describe the vhost of a single-vhost file.
-var OfOneVHost = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
+var OfOneVHost = []string{"metadata", "description", "tags", "default_queue_type", "limits", ownerField}
 
 // ownVHost parses the OfOneVHost fields as a vhost definition, which In names later.
 func (p *parser) ownVHost() {
@@ -16,15 +16,19 @@ func (p *parser) ownVHost() {
 	}
 	p.own.kind, p.own.at = object, p.own.members[0].at
 	p.own.members = append(p.own.members, member{name: "name", value: value{kind: text, text: "/"}})
-	p.vhost(&fields{p: p, v: &p.own, section: VHosts})
+	sections[VHosts](p, &fields{p: p, v: &p.own, section: VHosts})
 }
 
-// eachOwn visits RabbitMQ's OfOneVHost fields. It omits empty ones, so an import keeps theirs.
+// eachOwn visits the OfOneVHost fields. It omits empty ones, so an import keeps theirs.
 func (d *Definitions) eachOwn(visit func(name string, value []byte)) {
 	for _, i := range d.items[VHosts] {
-		if v := i.(*vhost); v.metadata() != nil {
+		v := i.(*vhost)
+		if v.metadata() != nil {
 			visit("metadata", v.metadata())
 			visit("description", appendString(nil, v.Description))
+		}
+		if v.ManagedBy != "" {
+			visit(ownerField, appendString(nil, v.ManagedBy))
 		}
 	}
 	for _, i := range d.items[Parameters] {

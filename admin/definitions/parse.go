@@ -287,6 +287,7 @@ func (p *parser) warn(at int, field, what string) {
 // checked adds an item unless a check refused it.
 func (p *parser) checked(f *fields, i item, err error) {
 	if err == nil {
+		*managedBy(i) = f.owner
 		p.d.add(i)
 		return
 	}

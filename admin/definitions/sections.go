@@ -22,16 +22,16 @@ import (
 
 // sections are the parsers of the items of each section (docs/behaviour.md 19.2).
 var sections = map[Kind]func(*parser, *fields){
-	VHosts:           (*parser).vhost,
-	Users:            (*parser).user,
-	Permissions:      (*parser).permission,
-	TopicPermissions: (*parser).topicPermission,
-	Parameters:       (*parser).parameter,
-	GlobalParameters: (*parser).globalParameter,
-	Policies:         (*parser).policy,
-	Exchanges:        (*parser).exchange,
-	Queues:           (*parser).queue,
-	Bindings:         (*parser).binding,
+	VHosts:           owned((*parser).vhost),
+	Users:            owned((*parser).user),
+	Permissions:      owned((*parser).permission),
+	TopicPermissions: owned((*parser).topicPermission),
+	Parameters:       owned((*parser).parameter),
+	GlobalParameters: owned((*parser).globalParameter),
+	Policies:         owned((*parser).policy),
+	Exchanges:        owned((*parser).exchange),
+	Queues:           owned((*parser).queue),
+	Bindings:         owned((*parser).binding),
 	expectedRoutes:   (*parser).route,
 }
 
@@ -229,7 +229,7 @@ func (p *parser) parameter(f *fields) {
 	if why := cluster.IdleParameter(&checked); why != "" {
 		p.warn(r.at, r.path(), why)
 	}
-	r.negativeLimits = p.likeRabbitMQ()
+	r.negativeLimits, r.ManagedBy = p.likeRabbitMQ(), f.owner
 	p.d.items[Parameters] = append(p.d.items[Parameters], r)
 }
 

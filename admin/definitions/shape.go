@@ -170,6 +170,8 @@ var (
 
 	inVHostField = shapes{"vhost": described(nameForm, "The virtual host. A file for one virtual host leaves it out.")}
 
+	ownedField = shapes{ownerField: described(nameForm, "The owner that an export has found. An import gives it to objects that have none.")}
+
 	limitsShape = &shape{form: objectForm, about: "Limits by name, such as max-connections.", also: []string{"array"}, others: &shape{form: integerForm}}
 
 	vhostFields = shapes{
@@ -181,7 +183,7 @@ var (
 		mergePolicies:             described(flagForm, "Whether all matching policies apply, not only the first."),
 	}
 
-	vhostShape = record(vhostFields, shapes{"name": required(anyName), "metadata": record(vhostFields), "limits": limitsShape})
+	vhostShape = record(vhostFields, ownedField, shapes{"name": required(anyName), "metadata": record(vhostFields), "limits": limitsShape})
 
 	policyFields = shapes{
 		"pattern":    required(described(nameForm, "A regular expression for the names of queues and exchanges.")),
@@ -222,7 +224,7 @@ const emptyTable = "array"
 // itemShapes describe the items of each section.
 var itemShapes = map[Kind]*shape{
 	VHosts: vhostShape,
-	Users: record(shapes{
+	Users: record(ownedField, shapes{
 		"name":              required(anyName),
 		"tags":              described(tagsForm, "Such as administrator, monitoring, policymaker or management."),
 		"limits":            limitsShape,
@@ -230,29 +232,29 @@ var itemShapes = map[Kind]*shape{
 		"password_hash":     described(wordForm, "The salted hash of the password, in base64."),
 		"hashing_algorithm": described(wordForm, "Such as "+meta.HashSHA256+"."),
 	}),
-	Permissions: record(grantFields, shapes{
+	Permissions: record(ownedField, grantFields, shapes{
 		"configure": required(described(nameForm, "A regular expression for what the user may declare and delete.")),
 	}),
-	TopicPermissions: record(grantFields, shapes{"exchange": required(anyName)}),
-	Parameters: record(inVHostField, shapes{
+	TopicPermissions: record(ownedField, grantFields, shapes{"exchange": required(anyName)}),
+	Parameters: record(ownedField, inVHostField, shapes{
 		"component":   required(described(nameForm, "Such as shovel, federation-upstream or operator_policy.")),
 		"name":        required(anyName),
 		"value":       {required: true, byComponent: parameterValues},
 		disabledField: described(flagForm, "Whether a shovel or an upstream is stored without starting."),
 		authorField:   described(nameForm, "The user with whose rights a shovel or an upstream runs."),
 	}),
-	GlobalParameters: record(all(unread, "component", "vhost"), shapes{"name": required(anyName), "value": required(anything)}),
-	Policies:         record(inVHostField, policyFields, shapes{"name": required(anyName)}),
-	Exchanges: record(inVHostField, declaredFields, shapes{
+	GlobalParameters: record(ownedField, all(unread, "component", "vhost"), shapes{"name": required(anyName), "value": required(anything)}),
+	Policies:         record(ownedField, inVHostField, policyFields, shapes{"name": required(anyName)}),
+	Exchanges: record(ownedField, inVHostField, declaredFields, shapes{
 		"type":      required(oneOf("How it routes.", exchanges.Names()...)),
 		"internal":  described(flagForm, "Whether clients are kept from publishing to it."),
 		"arguments": exchangeArguments.or(emptyTable),
 	}),
-	Queues: record(inVHostField, declaredFields, shapes{
+	Queues: record(ownedField, inVHostField, declaredFields, shapes{
 		"type":      oneOf("The same as the argument x-queue-type.", meta.TypeClassic, meta.TypeQuorum, meta.TypeStream, "undefined"),
 		"arguments": queueArguments.or(emptyTable),
 	}),
-	Bindings: record(inVHostField, shapes{
+	Bindings: record(ownedField, inVHostField, shapes{
 		"source":           required(described(nameForm, "The exchange that messages come from.")),
 		"destination":      required(described(nameForm, "The queue or exchange that they go to.")),
 		"destination_type": required(oneOf("What the destination is.", "queue", "exchange")),

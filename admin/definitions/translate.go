@@ -54,7 +54,7 @@ func (t Target) Translate(d *Definitions) *Translation {
 		for _, i := range d.items[k] {
 			translated, lacks := t.translate(i)
 			if translated != nil && ownerOf(i) != meta.ParkingVHost {
-				taken.add(translated)
+				taken.add(withoutOwner(translated))
 			}
 			for _, l := range lacks {
 				out.Lacks = append(out.Lacks, Lack{l, describe(i)})

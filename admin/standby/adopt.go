@@ -46,7 +46,9 @@ func (l *landing) queue(ctx context.Context, q meta.Queue) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	q.VHost = v.Name
+	if q.VHost != v.Name {
+		q.VHost, q.ManagedBy = v.Name, "" // as in place
+	}
 	if exchange, store := q.StoreOf(); store {
 		err = fmt.Errorf("declare the exchange '%s' in vhost '%s' with its bindings there", exchange, v.Name)
 	} else if homeOf(l.s.broker.State(), &q).id == 0 {
@@ -183,18 +185,18 @@ func (l *landing) place(ctx context.Context, entity meta.Entity) (meta.Entity, e
 	} else if err != nil || v.Name == name {
 		return entity, err
 	}
-	switch e := entity.(type) {
+	switch e := entity.(type) { // no file of an owner lists the other vhost
 	case *meta.Exchange:
 		moved := *e
-		moved.VHost = v.Name
+		moved.VHost, moved.ManagedBy = v.Name, ""
 		return &moved, nil
 	case *meta.Queue:
 		moved := *e
-		moved.VHost = v.Name
+		moved.VHost, moved.ManagedBy = v.Name, ""
 		return &moved, nil
 	case *meta.Binding:
 		moved := *e
-		moved.VHost = v.Name
+		moved.VHost, moved.ManagedBy = v.Name, ""
 		return &moved, nil
 	}
 	return nil, nil

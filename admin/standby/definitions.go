@@ -111,7 +111,7 @@ func (f *follower) obsolete(own *meta.State) []meta.Entity {
 // the state that still had them.
 func (f *follower) declare(ctx context.Context, before *meta.State) error {
 	p, own := f.pair, f.s.broker.State()
-	list := slices.DeleteFunc(f.defs.Lacking(own, f.path, same), f.barred)
+	list := slices.DeleteFunc(f.defs.Lacking(own, f.path, sameWithOwner), f.barred)
 	for _, e := range list {
 		if q, ok := e.(*meta.Queue); ok && q.ID <= p.CutKnown && before.AnyQueue(q.VHost, q.Name) == nil {
 			f.s.log.Warn("a queue is copied again, because its copy is gone", "vhost", q.VHost, "queue", q.Name)
@@ -170,8 +170,20 @@ func unlessMissing(err error) error {
 	return err
 }
 
-// put creates or changes the copy of a definition.
+// put creates or changes the copy of a definition, and gives it the same owner.
 func (f *follower) put(ctx context.Context, e meta.Entity) error {
+	if !same(e, f.s.broker.State().Namesake(e)) {
+		if err := f.putContent(ctx, e); err != nil {
+			return err
+		}
+	}
+	if own := f.s.broker.State().Namesake(e); own != nil && meta.ManagedBy(own) != meta.ManagedBy(e) {
+		return f.propose(ctx, meta.SetManagedBy{Object: e, Name: meta.ManagedBy(e)})
+	}
+	return nil
+}
+
+func (f *follower) putContent(ctx context.Context, e meta.Entity) error {
 	propose := func(c meta.Command) error { return f.propose(ctx, c) }
 	if q, ok := e.(*meta.Queue); ok {
 		if own := f.s.broker.State().AnyQueue(q.VHost, q.Name); own != nil {

@@ -14,6 +14,12 @@ func nameOf(q *meta.Queue) meta.Name { return meta.Name{VHost: q.VHost, Name: q.
 // same reports whether two clusters agree on a definition. b may be nil.
 func same(a, b meta.Entity) bool { return b != nil && reflect.DeepEqual(essence(a), essence(b)) }
 
+// sameWithOwner also compares the owners of topology, which same leaves out: an exchange that is not
+// the same is deleted and declared again.
+func sameWithOwner(a, b meta.Entity) bool {
+	return same(a, b) && meta.ManagedBy(a) == meta.ManagedBy(b)
+}
+
 // essence leaves out what each cluster decides for itself.
 func essence(entity meta.Entity) any {
 	switch e := entity.(type) {
