@@ -54,7 +54,7 @@ func bindingOf(b *meta.Binding) *adminv1.Binding {
 		to = adminv1.DestinationType_DESTINATION_TYPE_EXCHANGE
 	}
 	return &adminv1.Binding{Vhost: text(b.VHost), Source: text(b.Source), Destination: text(b.Destination), DestinationType: to,
-		RoutingKey: text(b.RoutingKey), Arguments: Fields(b.Arguments)}
+		RoutingKey: text(b.RoutingKey), Arguments: Fields(b.Arguments), Owner: text(b.ManagedBy)}
 }
 
 func readBinding(b *adminv1.Binding) (spec cluster.BindingSpec, kind meta.DestinationKind, err error) {

@@ -61,7 +61,7 @@ func defaultExchange(vhost string) *meta.Exchange {
 
 func (svc *exchangeService) exchangeOf(s *meta.State, x *meta.Exchange) *adminv1.Exchange {
 	out := &adminv1.Exchange{Vhost: text(x.VHost), Name: text(x.Name), Type: text(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
-		Internal: x.Internal, Arguments: Fields(x.Arguments)}
+		Internal: x.Internal, Arguments: Fields(x.Arguments), Owner: text(x.ManagedBy)}
 	svc.describeStores(out, s.Stores(x))
 	if x.Name != "" {
 		for range s.BindingsFrom(x.VHost, x.Name) {

@@ -40,7 +40,8 @@ func (svc *parameterService) ListParameters(ctx context.Context, r *adminv1.List
 
 func parameterOf(s *meta.State, p *meta.Parameter) *adminv1.Parameter {
 	p = shovel.Shown(s, p)
-	return &adminv1.Parameter{Vhost: text(p.VHost), Component: text(p.Component), Name: text(p.Name), Value: text(string(p.Value))}
+	return &adminv1.Parameter{Vhost: text(p.VHost), Component: text(p.Component), Name: text(p.Name), Value: text(string(p.Value)),
+		Owner: text(p.ManagedBy)}
 }
 
 // globalParameter requires the tag need for a parameter outside any vhost.

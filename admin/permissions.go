@@ -22,7 +22,7 @@ func (svc *permissionService) ListPermissions(_ context.Context, r *adminv1.List
 	key := func(m *meta.Permission) string { return keyOf(m.VHost, m.User) }
 	show := func(m *meta.Permission) *adminv1.Permission {
 		return &adminv1.Permission{User: text(m.User), Vhost: text(m.VHost),
-			Configure: text(m.Configure), Write: text(m.Write), Read: text(m.Read)}
+			Configure: text(m.Configure), Write: text(m.Write), Read: text(m.Read), Owner: text(m.ManagedBy)}
 	}
 	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.PermissionsIn, s.Permissions), match, key, show)
 	return &adminv1.ListPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, err
@@ -50,7 +50,7 @@ func (svc *permissionService) ListTopicPermissions(_ context.Context, r *adminv1
 	key := func(m *meta.TopicPermission) string { return keyOf(m.VHost, m.User, m.Exchange) }
 	show := func(m *meta.TopicPermission) *adminv1.TopicPermission {
 		return &adminv1.TopicPermission{User: text(m.User), Vhost: text(m.VHost),
-			Exchange: text(m.Exchange), Write: text(m.Write), Read: text(m.Read)}
+			Exchange: text(m.Exchange), Write: text(m.Write), Read: text(m.Read), Owner: text(m.ManagedBy)}
 	}
 	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.TopicPermissionsIn, s.TopicPermissions), match, key, show)
 	return &adminv1.ListTopicPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, err

@@ -42,7 +42,7 @@ func (svc *policyService) ListPolicies(ctx context.Context, r *adminv1.ListPolic
 
 func policyOf(p *meta.Policy) *adminv1.Policy {
 	return &adminv1.Policy{Vhost: text(p.VHost), Name: text(p.Name), Operator: p.Operator, Pattern: text(p.Pattern), ApplyTo: p.ApplyTo,
-		Priority: p.Priority, Definition: text(string(p.Definition))}
+		Priority: p.Priority, Definition: text(string(p.Definition)), Owner: text(p.ManagedBy)}
 }
 
 func (svc *policyService) GetPolicy(_ context.Context, r *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {

@@ -246,6 +246,7 @@ func (l *queueLister) describeQueue(out *adminv1.Queue, q *meta.Queue, home *hom
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
 	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, Fields(q.Arguments)
 	out.PinnedLeader, out.PinnedMembers, out.Paused = "", q.PinnedMembers, q.Paused
+	out.Owner = text(q.ManagedBy)
 	if q.PinnedLeader != "" && l.broker.State().Node(q.PinnedLeader) != nil {
 		out.PinnedLeader = l.broker.Cluster().NodeName(q.PinnedLeader)
 	}

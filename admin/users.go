@@ -31,7 +31,8 @@ func (svc *userService) ListUsers(_ context.Context, r *adminv1.ListUsersRequest
 }
 
 func userOf(u *meta.User) *adminv1.User {
-	return &adminv1.User{Name: text(u.Name), Tags: texts(u.Tags), HasPassword: len(u.PasswordHash) > 0, HashAlgorithm: u.HashAlgorithm}
+	return &adminv1.User{Name: text(u.Name), Tags: texts(u.Tags), HasPassword: len(u.PasswordHash) > 0, HashAlgorithm: u.HashAlgorithm,
+		Owner: text(u.ManagedBy)}
 }
 
 func (svc *userService) GetUser(ctx context.Context, r *adminv1.GetUserRequest) (*adminv1.GetUserResponse, error) {

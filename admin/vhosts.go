@@ -68,7 +68,7 @@ func (svc *vhostService) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRe
 func (svc *vhostService) vhost(v *meta.VHost, sums map[string]*adminv1.VHost) *adminv1.VHost {
 	out := &adminv1.VHost{
 		Name: text(v.Name), Description: text(v.Description), Tags: texts(v.Tags), DefaultQueueType: v.DefaultQueueType,
-		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()),
+		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()), Owner: text(v.ManagedBy),
 	}
 	out = rates.Sum(out, sums[out.Name])
 	out.Queues = uint64(svc.broker.VHostUsage(v.Name).Queues) // each node counts all of them

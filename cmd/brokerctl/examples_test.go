@@ -285,6 +285,11 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	if x := n.node.Broker().State().Exchange("/", "events"); x != nil && len(x.Former) > 0 {
 		n.must(t, "exchanges", "alter", "events", "--remove", "alternate-exchange", "--forget-former")
 	}
+	for q := range n.node.Broker().State().Queues() {
+		if q.SessionOf() != "" { // a prune spares it
+			n.must(t, "queues", "delete", q.Name, "--vhost", q.VHost, "--yes")
+		}
+	}
 	n.must(t, "definitions", "apply", e.fixture, "--prune", "--yes")
 	n.must(t, "queues", "purge", "orders", "--yes")
 	e.place(t, "orders", n)

@@ -93,6 +93,7 @@ func (c *call) showBinding(b *meta.Binding, only *columns) *object {
 		o.add("arguments", shown(admin.Fields(b.Arguments)))
 	}
 	o.add("properties_key", c.shownKey(b))
+	o.addOwner(b.ManagedBy)
 	return o
 }
 

@@ -127,6 +127,7 @@ func (c *call) showExchange(x *meta.Exchange, n *adminv1.Exchange, h histories, 
 	o.add("type", x.Type)
 	o.add("user_who_performed_action", cmp.Or(x.Creator, events.InternalUser))
 	o.add("vhost", x.VHost)
+	o.addOwner(x.ManagedBy)
 	return o
 }
 

@@ -29,6 +29,7 @@ func (c *call) showParameter(p *meta.Parameter, only *columns) *object {
 	o.add("vhost", p.VHost)
 	o.add("component", p.Component)
 	o.add("name", p.Name)
+	o.addOwner(p.ManagedBy)
 	return o
 }
 
@@ -95,6 +96,7 @@ func showGlobalParameter(p *meta.Parameter, only *columns) *object {
 	o := newObject(only, 2)
 	o.add("name", p.Name)
 	o.add("value", rawJSON(p.Value))
+	o.addOwner(p.ManagedBy)
 	return o
 }
 

@@ -15,6 +15,7 @@ func showPermission(p *meta.Permission, only *columns) *object {
 	o.add("configure", p.Configure)
 	o.add("write", p.Write)
 	o.add("read", p.Read)
+	o.addOwner(p.ManagedBy)
 	return o
 }
 
@@ -81,6 +82,7 @@ func showTopicPermission(p *meta.TopicPermission, only *columns) *object {
 	o.add("exchange", p.Exchange)
 	o.add("write", p.Write)
 	o.add("read", p.Read)
+	o.addOwner(p.ManagedBy)
 	return o
 }
 

@@ -38,6 +38,7 @@ func showPolicy(p *meta.Policy, only *columns) *object {
 	o.add("apply-to", p.ApplyTo)
 	o.add("definition", rawJSON(p.Definition))
 	o.add("priority", p.Priority)
+	o.addOwner(p.ManagedBy)
 	return o
 }
 

@@ -21,7 +21,8 @@ func policyParameter(p *meta.Policy) *meta.Parameter {
 	}
 	shown := client.ParameterOfPolicy(&adminv1.Policy{
 		Pattern: p.Pattern, Definition: string(p.Definition), Priority: p.Priority, ApplyTo: p.ApplyTo})
-	return &meta.Parameter{VHost: p.VHost, Component: shown.GetComponent(), Name: p.Name, Value: []byte(shown.GetValue())}
+	return &meta.Parameter{VHost: p.VHost, Component: shown.GetComponent(), Name: p.Name, Value: []byte(shown.GetValue()),
+		ManagedBy: p.ManagedBy}
 }
 
 // parametersIn yields the parameters of a vhost, which for RabbitMQ's tools include its operator policies.

@@ -120,6 +120,7 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 	c.showDeliveryLimit(o, q)
 	o.add("vhost", q.GetVhost())
 	o.add("state", queueStates[q.GetState()])
+	o.addOwner(q.GetOwner())
 	if q.GetPaused() {
 		o.add("paused", true)
 	}

@@ -40,6 +40,7 @@ func (c *call) showUser(u *meta.User, only *columns) *object {
 	o.add("name", u.Name)
 	o.add("password_hash", base64.StdEncoding.EncodeToString(u.PasswordHash))
 	o.add("tags", u.Tags)
+	o.addOwner(u.ManagedBy)
 	return o
 }
 

@@ -49,6 +49,13 @@ func (o *object) add(name string, value any) {
 	o.fields = append(o.fields, field{name, value})
 }
 
+// addOwner adds the owner whose files manage an object, if it has one.
+func (o *object) addOwner(name string) {
+	if name != "" {
+		o.add("brokerd_owner", name)
+	}
+}
+
 // get returns the value at a dotted path, or nil.
 func (o *object) get(path string) any {
 	name, rest, nested := strings.Cut(path, ".")

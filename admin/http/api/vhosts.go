@@ -51,6 +51,7 @@ func (c *call) showVHost(v *adminv1.VHost, h histories, only *columns) *object {
 	o.add("protected_from_deletion", v.GetProtected())
 	o.add("tags", tags)
 	o.add("tracing", v.GetTracing())
+	o.addOwner(v.GetOwner())
 	c.lengths(o, v.GetMessagesReady(), v.GetMessagesUnacknowledged(), v.GetMessagesDelayed(), v.GetRates(), h)
 	c.addStats(o, traffic{n: v.GetMessages(), rates: v.GetRates(), history: h}, false)
 	c.rated(o, "recv_oct", v.GetReceivedBytes(), v.GetReceiveRate(), ofData, h, (*adminv1.Sample).GetReceivedBytes)

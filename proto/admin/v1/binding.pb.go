@@ -88,7 +88,9 @@ type Binding struct {
 	// Binding key.
 	RoutingKey string `protobuf:"bytes,5,opt,name=routing_key,json=routingKey,proto3" json:"routing_key,omitempty"`
 	// Optional arguments.
-	Arguments     map[string]*Value `protobuf:"bytes,6,rep,name=arguments,proto3" json:"arguments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Arguments map[string]*Value `protobuf:"bytes,6,rep,name=arguments,proto3" json:"arguments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -163,6 +165,13 @@ func (x *Binding) GetArguments() map[string]*Value {
 		return x.Arguments
 	}
 	return nil
+}
+
+func (x *Binding) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // ListBindingsRequest asks for bindings.
@@ -526,7 +535,7 @@ var File_proto_admin_v1_binding_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_binding_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/binding.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xe7\x02\n" +
+	"\x1cproto/admin/v1/binding.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xfd\x02\n" +
 	"\aBinding\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12 \n" +
@@ -534,7 +543,8 @@ const file_proto_admin_v1_binding_proto_rawDesc = "" +
 	"\x10destination_type\x18\x04 \x01(\x0e2!.brokerd.admin.v1.DestinationTypeR\x0fdestinationType\x12\x1f\n" +
 	"\vrouting_key\x18\x05 \x01(\tR\n" +
 	"routingKey\x12F\n" +
-	"\targuments\x18\x06 \x03(\v2(.brokerd.admin.v1.Binding.ArgumentsEntryR\targuments\x1aU\n" +
+	"\targuments\x18\x06 \x03(\v2(.brokerd.admin.v1.Binding.ArgumentsEntryR\targuments\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xbf\x02\n" +

@@ -54,8 +54,10 @@ type Exchange struct {
 	Stores []*ExchangeStore `protobuf:"bytes,13,rep,name=stores,proto3" json:"stores,omitempty"`
 	// Messages that it delays. Not set for other types, or if the node that keeps them does not answer. Not for declaring.
 	MessagesDelayed *uint64 `protobuf:"varint,14,opt,name=messages_delayed,json=messagesDelayed,proto3,oneof" json:"messages_delayed,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Exchange) Reset() {
@@ -184,6 +186,13 @@ func (x *Exchange) GetMessagesDelayed() uint64 {
 		return *x.MessagesDelayed
 	}
 	return 0
+}
+
+func (x *Exchange) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // ExchangeStore is an internal queue that holds state of an exchange.
@@ -903,7 +912,7 @@ var File_proto_admin_v1_exchange_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\xf8\x04\n" +
+	"\x1dproto/admin/v1/exchange.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1bproto/admin/v1/policy.proto\"\x8e\x05\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -920,7 +929,8 @@ const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\x05rates\x18\v \x01(\v2\x1e.brokerd.admin.v1.MessageRatesR\x05rates\x12\x12\n" +
 	"\x04node\x18\f \x01(\tR\x04node\x127\n" +
 	"\x06stores\x18\r \x03(\v2\x1f.brokerd.admin.v1.ExchangeStoreR\x06stores\x12.\n" +
-	"\x10messages_delayed\x18\x0e \x01(\x04H\x00R\x0fmessagesDelayed\x88\x01\x01\x1aU\n" +
+	"\x10messages_delayed\x18\x0e \x01(\x04H\x00R\x0fmessagesDelayed\x88\x01\x01\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01B\x13\n" +

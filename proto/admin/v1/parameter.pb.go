@@ -31,7 +31,9 @@ type Parameter struct {
 	// Its name.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// Its value, JSON.
-	Value         string `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	Value string `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -90,6 +92,13 @@ func (x *Parameter) GetName() string {
 func (x *Parameter) GetValue() string {
 	if x != nil {
 		return x.Value
+	}
+	return ""
+}
+
+func (x *Parameter) GetOwner() string {
+	if x != nil {
+		return x.Owner
 	}
 	return ""
 }
@@ -574,12 +583,13 @@ var File_proto_admin_v1_parameter_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_parameter_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/admin/v1/parameter.proto\x12\x10brokerd.admin.v1\"i\n" +
+	"\x1eproto/admin/v1/parameter.proto\x12\x10brokerd.admin.v1\"\x7f\n" +
 	"\tParameter\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1c\n" +
 	"\tcomponent\x18\x02 \x01(\tR\tcomponent\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\tR\x05value\"\xdf\x01\n" +
+	"\x05value\x18\x04 \x01(\tR\x05value\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\"\xdf\x01\n" +
 	"\x15ListParametersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +

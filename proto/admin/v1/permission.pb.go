@@ -33,7 +33,9 @@ type Permission struct {
 	// What may be published to and bound as a destination.
 	Write string `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	// What may be consumed from and bound as a source.
-	Read          string `protobuf:"bytes,5,opt,name=read,proto3" json:"read,omitempty"`
+	Read string `protobuf:"bytes,5,opt,name=read,proto3" json:"read,omitempty"`
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +105,13 @@ func (x *Permission) GetRead() string {
 	return ""
 }
 
+func (x *Permission) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
 // TopicPermission restricts routing keys on a topic exchange: regular expressions in which {username} and {vhost} stand for the
 // names.
 type TopicPermission struct {
@@ -116,7 +125,9 @@ type TopicPermission struct {
 	// Routing keys that may be published with.
 	Write string `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	// Routing keys that may be bound with.
-	Read          string `protobuf:"bytes,5,opt,name=read,proto3" json:"read,omitempty"`
+	Read string `protobuf:"bytes,5,opt,name=read,proto3" json:"read,omitempty"`
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +193,13 @@ func (x *TopicPermission) GetWrite() string {
 func (x *TopicPermission) GetRead() string {
 	if x != nil {
 		return x.Read
+	}
+	return ""
+}
+
+func (x *TopicPermission) GetOwner() string {
+	if x != nil {
+		return x.Owner
 	}
 	return ""
 }
@@ -877,20 +895,22 @@ var File_proto_admin_v1_permission_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_permission_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/permission.proto\x12\x10brokerd.admin.v1\"~\n" +
+	"\x1fproto/admin/v1/permission.proto\x12\x10brokerd.admin.v1\"\x94\x01\n" +
 	"\n" +
 	"Permission\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x1c\n" +
 	"\tconfigure\x18\x03 \x01(\tR\tconfigure\x12\x14\n" +
 	"\x05write\x18\x04 \x01(\tR\x05write\x12\x12\n" +
-	"\x04read\x18\x05 \x01(\tR\x04read\"\x81\x01\n" +
+	"\x04read\x18\x05 \x01(\tR\x04read\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\"\x97\x01\n" +
 	"\x0fTopicPermission\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x1a\n" +
 	"\bexchange\x18\x03 \x01(\tR\bexchange\x12\x14\n" +
 	"\x05write\x18\x04 \x01(\tR\x05write\x12\x12\n" +
-	"\x04read\x18\x05 \x01(\tR\x04read\"\xbe\x01\n" +
+	"\x04read\x18\x05 \x01(\tR\x04read\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\"\xbe\x01\n" +
 	"\x16ListPermissionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +

@@ -98,7 +98,9 @@ type Policy struct {
 	// The policy with the greatest priority that matches counts.
 	Priority int32 `protobuf:"varint,6,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The settings, a JSON object.
-	Definition    string `protobuf:"bytes,7,opt,name=definition,proto3" json:"definition,omitempty"`
+	Definition string `protobuf:"bytes,7,opt,name=definition,proto3" json:"definition,omitempty"`
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,6 +180,13 @@ func (x *Policy) GetPriority() int32 {
 func (x *Policy) GetDefinition() string {
 	if x != nil {
 		return x.Definition
+	}
+	return ""
+}
+
+func (x *Policy) GetOwner() string {
+	if x != nil {
+		return x.Owner
 	}
 	return ""
 }
@@ -913,7 +922,7 @@ var File_proto_admin_v1_policy_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_policy_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/admin/v1/policy.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xbf\x01\n" +
+	"\x1bproto/admin/v1/policy.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xd5\x01\n" +
 	"\x06Policy\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -923,7 +932,8 @@ const file_proto_admin_v1_policy_proto_rawDesc = "" +
 	"\bpriority\x18\x06 \x01(\x05R\bpriority\x12\x1e\n" +
 	"\n" +
 	"definition\x18\a \x01(\tR\n" +
-	"definition\"\xa5\x01\n" +
+	"definition\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\"\xa5\x01\n" +
 	"\x10EffectiveSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x127\n" +

@@ -287,7 +287,9 @@ type Queue struct {
 	// Whether an operator chose its members. Balancing leaves them as they are.
 	PinnedMembers bool `protobuf:"varint,51,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"`
 	// Whether an operator has stopped its deliveries.
-	Paused        bool `protobuf:"varint,60,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused bool `protobuf:"varint,60,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -656,6 +658,13 @@ func (x *Queue) GetPaused() bool {
 		return x.Paused
 	}
 	return false
+}
+
+func (x *Queue) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // QueueWaits says how long the messages of a queue have waited, and for what. It is up to 5 seconds old.
@@ -2753,7 +2762,7 @@ var File_proto_admin_v1_queue_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19proto/admin/v1/mend.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xd6\x12\n" +
+	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19proto/admin/v1/mend.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xec\x12\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2806,7 +2815,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x06stream\x18( \x01(\v2\x1d.brokerd.admin.v1.StreamStatsR\x06stream\x12#\n" +
 	"\rpinned_leader\x182 \x01(\tR\fpinnedLeader\x12%\n" +
 	"\x0epinned_members\x183 \x01(\bR\rpinnedMembers\x12\x16\n" +
-	"\x06paused\x18< \x01(\bR\x06paused\x1aU\n" +
+	"\x06paused\x18< \x01(\bR\x06paused\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1a\\\n" +

@@ -33,6 +33,8 @@ type User struct {
 	HasPassword bool `protobuf:"varint,3,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
 	// How the password is hashed.
 	HashAlgorithm string `protobuf:"bytes,4,opt,name=hash_algorithm,json=hashAlgorithm,proto3" json:"hash_algorithm,omitempty"`
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -91,6 +93,13 @@ func (x *User) GetHasPassword() bool {
 func (x *User) GetHashAlgorithm() string {
 	if x != nil {
 		return x.HashAlgorithm
+	}
+	return ""
+}
+
+func (x *User) GetOwner() string {
+	if x != nil {
+		return x.Owner
 	}
 	return ""
 }
@@ -1140,12 +1149,13 @@ var File_proto_admin_v1_user_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_user_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/user.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"x\n" +
+	"\x19proto/admin/v1/user.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"\x8e\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04tags\x18\x02 \x03(\tR\x04tags\x12!\n" +
 	"\fhas_password\x18\x03 \x01(\bR\vhasPassword\x12%\n" +
-	"\x0ehash_algorithm\x18\x04 \x01(\tR\rhashAlgorithm\"~\n" +
+	"\x0ehash_algorithm\x18\x04 \x01(\tR\rhashAlgorithm\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05owner\"~\n" +
 	"\x06Secret\x12\x1c\n" +
 	"\bpassword\x18\x01 \x01(\tH\x00R\bpassword\x12%\n" +
 	"\rpassword_hash\x18\x02 \x01(\tH\x00R\fpasswordHash\x12%\n" +

@@ -63,8 +63,10 @@ type VHost struct {
 	SendRate float64 `protobuf:"fixed64,18,opt,name=send_rate,json=sendRate,proto3" json:"send_rate,omitempty"`
 	// Messages of its queues that wait for their next delivery after consumers gave them back. Not for PutVHost.
 	MessagesDelayed uint64 `protobuf:"varint,19,opt,name=messages_delayed,json=messagesDelayed,proto3" json:"messages_delayed,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The owner whose files of definitions manage it, if any. Only ApplyDefinitions and ImportDefinitions set it.
+	Owner         string `protobuf:"bytes,45,opt,name=owner,proto3" json:"owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VHost) Reset() {
@@ -228,6 +230,13 @@ func (x *VHost) GetMessagesDelayed() uint64 {
 		return x.MessagesDelayed
 	}
 	return 0
+}
+
+func (x *VHost) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // ListVHostsRequest asks for virtual hosts.
@@ -692,7 +701,7 @@ var File_proto_admin_v1_vhost_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_vhost_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/vhost.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xd7\x05\n" +
+	"\x1aproto/admin/v1/vhost.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xed\x05\n" +
 	"\x05VHost\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x12\n" +
@@ -714,7 +723,8 @@ const file_proto_admin_v1_vhost_proto_rawDesc = "" +
 	"sent_bytes\x18\x10 \x01(\x04R\tsentBytes\x12!\n" +
 	"\freceive_rate\x18\x11 \x01(\x01R\vreceiveRate\x12\x1b\n" +
 	"\tsend_rate\x18\x12 \x01(\x01R\bsendRate\x12)\n" +
-	"\x10messages_delayed\x18\x13 \x01(\x04R\x0fmessagesDelayedB\x11\n" +
+	"\x10messages_delayed\x18\x13 \x01(\x04R\x0fmessagesDelayed\x12\x14\n" +
+	"\x05owner\x18- \x01(\tR\x05ownerB\x11\n" +
 	"\x0f_merge_policies\"\x8f\x01\n" +
 	"\x11ListVHostsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +

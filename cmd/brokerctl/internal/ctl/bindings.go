@@ -38,7 +38,7 @@ func (c *Call) BindingPages(request *adminv1.ListBindingsRequest) Fetcher[*admin
 
 var bindingsList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List bindings",
-	Columns: BindingColumns.Names(),
+	Columns: withOwner(BindingColumns).Names(),
 	Example: "brokerctl bindings list\nbrokerctl bindings list --source events --output json",
 	Flags: func(fs *pflag.FlagSet) {
 		everyVHost(fs)
@@ -54,7 +54,7 @@ var bindingsList = Verb{
 		if r.DestinationType, err = readDestinationType(c.Text("destination-type")); err != nil {
 			return err
 		}
-		return List(c, BindingColumns, c.BindingPages(r))
+		return List(c, withOwner(BindingColumns), c.BindingPages(r))
 	}),
 }
 

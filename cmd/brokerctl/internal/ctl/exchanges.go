@@ -37,7 +37,7 @@ func (c *Call) ExchangePages(request *adminv1.ListExchangesRequest) Fetcher[*adm
 
 var exchangesList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List exchanges",
-	Columns: ExchangeColumns.Names(),
+	Columns: withOwner(ExchangeColumns).Names(),
 	Example: "brokerctl exchanges list\nbrokerctl exchanges list --type topic --output csv",
 	Flags: func(fs *pflag.FlagSet) {
 		everyVHost(fs)
@@ -45,7 +45,7 @@ var exchangesList = Verb{
 		fs.String("type", "", "only those of this type")
 	},
 	Run: inVHosts(func(c *Call, vhost string) error {
-		return List(c, ExchangeColumns, c.ExchangePages(&adminv1.ListExchangesRequest{Vhost: vhost, NamePrefix: c.Text("prefix"),
+		return List(c, withOwner(ExchangeColumns), c.ExchangePages(&adminv1.ListExchangesRequest{Vhost: vhost, NamePrefix: c.Text("prefix"),
 			NameRegex: c.Text("regex"), Type: c.Text("type")}))
 	}),
 }
@@ -69,7 +69,7 @@ var exchangesShow = Verb{
 			if err != nil {
 				return nil, err
 			}
-			return c.withFormer(shown, true)
+			return c.withFormer(andOwner(shown, r.GetExchange()), true)
 		})
 	},
 }

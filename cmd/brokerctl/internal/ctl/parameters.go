@@ -29,7 +29,7 @@ func (c *Call) ParameterPages(request *adminv1.ListParametersRequest) Fetcher[*a
 
 var parametersList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List parameters",
-	Columns: ParameterColumns.Names(),
+	Columns: withOwner(ParameterColumns).Names(),
 	Example: "brokerctl parameters list\nbrokerctl parameters list --global",
 	Flags: func(fs *pflag.FlagSet) {
 		everyVHost(fs)
@@ -43,7 +43,7 @@ var parametersList = Verb{
 		if r.Global {
 			r.Vhost = ""
 		}
-		return List(c, ParameterColumns, c.ParameterPages(r))
+		return List(c, withOwner(ParameterColumns), c.ParameterPages(r))
 	}),
 }
 
@@ -80,7 +80,7 @@ var parametersShow = Verb{
 		if err != nil {
 			return err
 		}
-		return c.Show(ParameterColumns.Object(r.GetParameter()))
+		return c.Show(andOwner(ParameterColumns.Object(r.GetParameter()), r.GetParameter()))
 	},
 }
 

@@ -43,14 +43,14 @@ func (c *Call) TopicPermissionPages(request *adminv1.ListTopicPermissionsRequest
 
 var permissionsList = Verb{
 	Use: "list [USER]", Aliases: []string{"ls"}, Short: "List permissions in all virtual hosts, or in one with --vhost",
-	Columns: PermissionColumns.Names(),
+	Columns: withOwner(PermissionColumns).Names(),
 	Example: "brokerctl permissions list\nbrokerctl permissions list guest --vhost / --output json",
 	Subject: "user", Optional: true, Args: AtMost(1, "one user"), Complete: completeUsers,
 	Flags: func(fs *pflag.FlagSet) {
 		filterFlags(fs, "user")
 	},
 	Run: func(c *Call) error {
-		return List(c, PermissionColumns, c.PermissionPages(&adminv1.ListPermissionsRequest{Vhost: c.ChosenVHost(), User: c.name,
+		return List(c, withOwner(PermissionColumns), c.PermissionPages(&adminv1.ListPermissionsRequest{Vhost: c.ChosenVHost(), User: c.name,
 			NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}))
 	},
 }
@@ -125,14 +125,14 @@ func (c *Call) ClearPermission(user string) error {
 
 var topicList = Verb{
 	Use: "list [USER]", Aliases: []string{"ls"}, Short: "List topic permissions in all virtual hosts, or in one with --vhost",
-	Columns: TopicPermissionColumns.Names(),
+	Columns: withOwner(TopicPermissionColumns).Names(),
 	Example: "brokerctl permissions topic list",
 	Subject: "user", Optional: true, Args: AtMost(1, "one user"), Complete: completeUsers,
 	Flags: func(fs *pflag.FlagSet) {
 		filterFlags(fs, "user")
 	},
 	Run: func(c *Call) error {
-		return List(c, TopicPermissionColumns, c.TopicPermissionPages(&adminv1.ListTopicPermissionsRequest{Vhost: c.ChosenVHost(),
+		return List(c, withOwner(TopicPermissionColumns), c.TopicPermissionPages(&adminv1.ListTopicPermissionsRequest{Vhost: c.ChosenVHost(),
 			User: c.name, NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}))
 	},
 }

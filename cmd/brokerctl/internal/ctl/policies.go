@@ -37,7 +37,7 @@ func operatorFlag(fs *pflag.FlagSet) {
 
 var policiesList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List policies",
-	Columns: PolicyColumns.Names(),
+	Columns: withOwner(PolicyColumns).Names(),
 	Example: "brokerctl policies list\nbrokerctl policies list --operator --all-vhosts --output json",
 	Flags: func(fs *pflag.FlagSet) {
 		everyVHost(fs)
@@ -47,7 +47,7 @@ var policiesList = Verb{
 	Run: inVHosts(func(c *Call, vhost string) error {
 		r := &adminv1.ListPoliciesRequest{Vhost: vhost, NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}
 		r.Operator = optional(c, "operator", c.Bool)
-		return List(c, PolicyColumns, c.PolicyPages(r))
+		return List(c, withOwner(PolicyColumns), c.PolicyPages(r))
 	}),
 }
 
@@ -61,7 +61,7 @@ var policiesShow = Verb{
 		if err != nil {
 			return err
 		}
-		return c.Show(PolicyColumns.Object(r.GetPolicy()))
+		return c.Show(andOwner(PolicyColumns.Object(r.GetPolicy()), r.GetPolicy()))
 	},
 }
 

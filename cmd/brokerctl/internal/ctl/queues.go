@@ -84,7 +84,7 @@ func (c *Call) QueuePages(request *adminv1.ListQueuesRequest) Fetcher[*adminv1.Q
 
 var queuesList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List queues with their stats",
-	Columns: QueueColumns.Names(),
+	Columns: withOwner(QueueColumns).Names(),
 	Example: "brokerctl queues list\n" +
 		"brokerctl queues list --all-vhosts --with-messages --columns vhost,name,messages\n" +
 		"brokerctl queues list --regex '^orders' --output json",
@@ -95,7 +95,7 @@ var queuesList = Verb{
 		fs.Bool("with-messages", false, "only those that hold messages")
 	},
 	Run: inVHosts(func(c *Call, vhost string) error {
-		return List(c, QueueColumns, c.QueuePages(&adminv1.ListQueuesRequest{Vhost: vhost, NamePrefix: c.Text("prefix"),
+		return List(c, withOwner(QueueColumns), c.QueuePages(&adminv1.ListQueuesRequest{Vhost: vhost, NamePrefix: c.Text("prefix"),
 			NameRegex: c.Text("regex"), Node: c.Text("node"), WithMessages: c.Bool("with-messages")}))
 	}),
 }
@@ -130,7 +130,7 @@ var queuesShow = Verb{
 			if err != nil {
 				return nil, err
 			}
-			return c.withFormer(o, false)
+			return c.withFormer(andOwner(o, r.GetQueue()), false)
 		})
 	},
 }

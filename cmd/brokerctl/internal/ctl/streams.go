@@ -82,14 +82,14 @@ var streamColumns = output.Columns[*adminv1.Queue]{
 
 var streamsList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List streams with their size, offsets and highest lag",
-	Columns: streamColumns.Names(),
+	Columns: withOwner(streamColumns).Names(),
 	Example: "brokerctl streams list\nbrokerctl streams list --all-vhosts --columns vhost,name,max_age,max_length_bytes",
 	Flags: func(fs *pflag.FlagSet) {
 		everyVHost(fs)
 		filterFlags(fs, "name")
 	},
 	Run: inVHosts(func(c *Call, vhost string) error {
-		return List(c, streamColumns, c.streamPages(&adminv1.ListQueuesRequest{Vhost: vhost,
+		return List(c, withOwner(streamColumns), c.streamPages(&adminv1.ListQueuesRequest{Vhost: vhost,
 			NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}))
 	}),
 }
@@ -111,10 +111,11 @@ var streamsStatus = Verb{
 				return nil, err
 			}
 			members, err := c.MembersOf(c.name)("")
-			return append(streamColumns.Object(q),
+			shown := append(streamColumns.Object(q),
 				output.Member{Name: "copies", Value: copyColumns.Objects(members.Items)},
 				output.Member{Name: "positions", Value: positionColumns.Objects(positionsIn(q))},
-				output.Member{Name: "publishers", Value: sequenceColumns.Objects(q.GetStream().GetSequences())}), err
+				output.Member{Name: "publishers", Value: sequenceColumns.Objects(q.GetStream().GetSequences())})
+			return andOwner(shown, q), err
 		})
 	},
 }

@@ -32,11 +32,11 @@ func (c *Call) UserPages(request *adminv1.ListUsersRequest) Fetcher[*adminv1.Use
 
 var usersList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List users",
-	Columns: userColumns.Names(),
+	Columns: withOwner(userColumns).Names(),
 	Example: "brokerctl users list\nbrokerctl users list --prefix app --output json",
 	Flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
 	Run: func(c *Call) error {
-		return List(c, userColumns, c.UserPages(&adminv1.ListUsersRequest{NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}))
+		return List(c, withOwner(userColumns), c.UserPages(&adminv1.ListUsersRequest{NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}))
 	},
 }
 
@@ -61,7 +61,8 @@ var usersShow = Verb{
 		for _, node := range r.GetUnreachableNodes() {
 			c.Warn("the logins at node %s are missing: it does not answer", node)
 		}
-		return c.Show(append(userColumns.Object(r.GetUser()), output.Member{Name: "logins", Value: loginColumns.Objects(r.GetLogins())}))
+		shown := append(userColumns.Object(r.GetUser()), output.Member{Name: "logins", Value: loginColumns.Objects(r.GetLogins())})
+		return c.Show(andOwner(shown, r.GetUser()))
 	},
 }
 

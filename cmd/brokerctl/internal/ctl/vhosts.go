@@ -37,11 +37,11 @@ func (c *Call) VHostPages(request *adminv1.ListVHostsRequest) Fetcher[*adminv1.V
 
 var vhostsList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List virtual hosts",
-	Columns: vhostColumns.Names(),
+	Columns: withOwner(vhostColumns).Names(),
 	Example: "brokerctl vhosts list\nbrokerctl vhosts list --columns name,queues,messages",
 	Flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
 	Run: func(c *Call) error {
-		return List(c, vhostColumns, c.VHostPages(&adminv1.ListVHostsRequest{NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}))
+		return List(c, withOwner(vhostColumns), c.VHostPages(&adminv1.ListVHostsRequest{NamePrefix: c.Text("prefix"), NameRegex: c.Text("regex")}))
 	},
 }
 
@@ -53,7 +53,7 @@ var vhostsShow = Verb{
 		return c.showLive(func() (output.Object, error) {
 			r, err := c.vhosts().GetVHost(c.Ctx, &adminv1.GetVHostRequest{Name: c.name})
 			c.WarnUnreachable(r.GetUnreachableNodes())
-			return vhostColumns.Object(r.GetVhost()), err
+			return andOwner(vhostColumns.Object(r.GetVhost()), r.GetVhost()), err
 		})
 	},
 }

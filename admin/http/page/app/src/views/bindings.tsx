@@ -5,6 +5,7 @@ import { exact, rate } from '../format'
 import { usePoll } from '../poll'
 import { to } from '../route'
 import { Arguments, Card, Dialog, Field, Name, readJSON, Select, TextArea, tell, useFields, Wait } from '../ui'
+import { type Owned, OwnerBadge } from './owner'
 
 export interface Access {
   configure: boolean
@@ -12,7 +13,7 @@ export interface Access {
   read: boolean
 }
 
-export interface Binding {
+export interface Binding extends Owned {
   source: string
   vhost: string
   destination: string
@@ -65,7 +66,7 @@ export function Bindings({ vhost, queue, exchange, may, actions }: { vhost: stri
                     <tr key={b.source + '\0' + b.destination + b.destination_type + '\0' + b.properties_key}>
                       {queue === undefined && <td data-label="To">{stored ? link(b.destination_type, b.destination) : <Name>{b.destination}</Name>}</td>}
                       <td data-label="From">{link('exchange', b.source)}</td>
-                      <td data-label="Routing key"><Name none="–">{b.routing_key}</Name></td>
+                      <td data-label="Routing key"><Name none="–">{b.routing_key}</Name><OwnerBadge of={b} /></td>
                       <td data-label="Arguments"><Arguments of={b.arguments} /></td>
                       <td data-label="Rate" class="number">{rate(far?.in)}</td>
                       <td class="number">{(may?.write || may?.read) && b.source !== '' && stored && <button type="button" class="small" onClick={() => doom(b)}>Unbind</button>}</td>

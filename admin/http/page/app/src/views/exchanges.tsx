@@ -12,10 +12,11 @@ import { type Access, Bind, Bindings } from './bindings'
 import { LossBanner, useRecentLosses } from './losses'
 import { Delayed } from './mend'
 import { Publish } from './messages'
+import { type Owned, ownerColumn, OwnerFact } from './owner'
 import { type Setting, Settings } from './queue'
 import { Gone, Kept, remove } from './undo'
 
-interface Exchange {
+interface Exchange extends Owned {
   name: string
   vhost: string
   type: string
@@ -39,6 +40,7 @@ const columns: Column<Exchange>[] = [
   { title: 'Delayed', field: 'messages_delayed', number: true, show: x => count(x.messages_delayed) },
   { title: 'Policy', field: 'policy', extra: true, show: x => <Name none="–">{x.policy}</Name> },
   { title: 'Features', field: 'durable', more: ['auto_delete', 'internal'], extra: true, show: x => <Features of={x} /> },
+  ownerColumn,
 ]
 
 export function ExchangesView({ vhost }: { vhost: string }) {
@@ -143,6 +145,7 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
                   </div>
                 ))}
                 <div><dt>Arguments</dt><dd><Arguments settings of={x.arguments} /></dd></div>
+                <OwnerFact of={x} />
               </dl>
               {summary && <Settings of={summary.settings} />}
             </Card>

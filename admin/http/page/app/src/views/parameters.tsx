@@ -3,9 +3,10 @@ import { call, path } from '../api'
 import { usePoll } from '../poll'
 import { useSession } from '../session'
 import { Card, Dialog, Field, Name, Select, Table, TextArea, tell, useFields, Wait } from '../ui'
+import { type Owned, OwnerBadge } from './owner'
 
 /** Parameter is a runtime parameter. A global one has neither component nor virtual host. */
-export interface Parameter {
+export interface Parameter extends Owned {
   component?: string
   vhost?: string
   name: string
@@ -37,7 +38,7 @@ export function ParametersView({ vhost }: { vhost: string }) {
         <button type="button" onClick={() => edit({ component: components[0], vhost: vhost || vhosts[0].name, name: '', value: {} })}>Add a parameter</button>)}>
         <Wait of={{ ...scoped, data: scoped.data?.filter(p => !vhost || p.vhost === vhost) }}>
           {rows => rows.length === 0 ? <p class="empty">No parameters.</p> : <Table rows={rows} columns={[
-            ['Name', p => <Name>{p.name}</Name>],
+            ['Name', p => <><Name>{p.name}</Name><OwnerBadge of={p} /></>],
             ['Virtual host', p => <Name>{p.vhost}</Name>],
             ['Component', p => <Name>{p.component}</Name>],
             ['Value', value],
@@ -46,7 +47,7 @@ export function ParametersView({ vhost }: { vhost: string }) {
         </Wait>
       </Card>
       <Card title="Global parameters" actions={administrator && <button type="button" onClick={() => edit({ name: '', value: {} })}>Add a global parameter</button>}>
-        <Wait of={global}>{rows => <Table rows={rows} columns={[['Name', p => <Name>{p.name}</Name>], ['Value', value], ['Actions', actions, true]]} />}</Wait>
+        <Wait of={global}>{rows => <Table rows={rows} columns={[['Name', p => <><Name>{p.name}</Name><OwnerBadge of={p} /></>], ['Value', value], ['Actions', actions, true]]} />}</Wait>
       </Card>
       {edited && <Edit parameter={edited} close={() => edit(undefined)} />}
       {doomed && (

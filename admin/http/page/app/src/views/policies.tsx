@@ -8,8 +8,9 @@ import { useSession } from '../session'
 import { Arguments, Card, Dialog, explain, Field, Name, Notice, readJSON, Select, tell, useFields } from '../ui'
 import { DryRun, EffectList, type Effects } from './effects'
 import { KeyForm } from './keyform'
+import { type Owned, ownerColumn } from './owner'
 
-interface Policy {
+interface Policy extends Owned {
   vhost: string
   name: string
   pattern: string
@@ -35,6 +36,7 @@ export function PoliciesView({ vhost }: { vhost: string }) {
     { title: 'Apply to', field: 'apply-to', show: p => p['apply-to'] },
     { title: 'Priority', field: 'priority', number: true, show: p => p.priority },
     { title: 'Definition', field: 'definition', fixed: true, show: p => <Arguments settings of={p.definition} /> },
+    ownerColumn,
   ]
   const [doomed, doom] = useState<Policy>()
   const change: Column<Policy> = { title: 'Actions', field: 'change', fixed: true, show: p => <Change edit={() => edit(p)} doom={() => doom(p)} /> }

@@ -19,6 +19,7 @@ import { Delayed, PauseButton } from './mend'
 import { Messages, Publish } from './messages'
 import { MigrationBanner, useMigration } from './migrating'
 import { type Cluster, NodeLink } from './node'
+import { OwnerFact } from './owner'
 import { capacity, flow, keysOfType, type Queue, QueueState } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
@@ -147,6 +148,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                   <div><dt>Features</dt><dd><Features of={q} /><Traits of={q} /></dd></div>
                   {!!q.consumers && <div><dt>Consumer capacity</dt><dd>{capacity(q)}</dd></div>}
                   <div><dt>Arguments</dt><dd><Arguments settings of={q.arguments} /></dd></div>
+                  <OwnerFact of={q} />
                 </dl>
                 {summary && <Settings of={[...summary.settings, ...summary.defaults ?? []]} />}
               </Card>

@@ -12,9 +12,10 @@ import { type Loss, useRecentLosses } from './losses'
 import { AtRabbitMQ, MigrationBanner, useMigration } from './migrating'
 import type { Migration } from './migration'
 import { ShortNode } from './node'
+import { type Owned, ownerColumn } from './owner'
 import { Traits } from './traits'
 
-export interface Queue {
+export interface Queue extends Owned {
   name: string
   vhost: string
   type: string
@@ -82,6 +83,7 @@ const columnsWith = (losses: Loss[], migration?: Migration): Column<Queue & { di
   { title: 'Policy', field: 'policy', extra: true, show: q => <Name none="–">{q.policy}</Name> },
   { title: 'Memory', field: 'memory', number: true, extra: true, show: q => bytes(q.memory) },
   { title: 'Message bytes', field: 'message_bytes', number: true, extra: true, show: q => bytes(q.message_bytes) },
+  ownerColumn,
 ]
 
 export function QueuesView({ vhost }: { vhost: string }) {

@@ -3,8 +3,9 @@ import { call, path } from '../api'
 import { usePoll } from '../poll'
 import { useSession } from '../session'
 import { Card, Dialog, Field, Name, Select, tell, useFields, Wait } from '../ui'
+import { type Owned, OwnerBadge } from './owner'
 
-interface TopicPermission {
+interface TopicPermission extends Owned {
   vhost: string
   exchange: string
   write: string
@@ -25,7 +26,7 @@ export function TopicPermissions({ user }: { user: string }) {
               {all.map(p => (
                 <tr key={p.vhost + '\0' + p.exchange}>
                   <td data-label="Virtual host"><Name>{p.vhost}</Name></td>
-                  <td data-label="Exchange"><Name none="all">{p.exchange}</Name></td>
+                  <td data-label="Exchange"><Name none="all">{p.exchange}</Name><OwnerBadge of={p} /></td>
                   {(['write', 'read'] as const).map(k => (
                     <td key={k} data-label={k === 'write' ? 'Write regexp' : 'Read regexp'}>{p[k] ? <code><bdi>{p[k]}</bdi></code> : <span class="quiet">nothing</span>}</td>
                   ))}

@@ -8,16 +8,17 @@ import { useSession } from '../session'
 import { Badge, Card, Check, Dialog, Field, Name, Notice, Select, tell, useFields, Wait } from '../ui'
 import { DryRun } from './effects'
 import { EditLimits, type Limited, type Limits, LimitsCard, LimitsText } from './limits'
+import { type Owned, OwnerBadge, ownerColumn } from './owner'
 import { TopicPermissions } from './topics'
 
-interface User {
+interface User extends Owned {
   name: string
   tags: string[]
   password_hash: string
   hashing_algorithm: string
 }
 
-interface Permission {
+interface Permission extends Owned {
   user: string
   vhost: string
   configure: string
@@ -37,6 +38,7 @@ const columns: Column<User>[] = [
   { title: 'Name', field: 'name', show: u => <a href={to(['users', u.name])}><Name>{u.name}</Name></a> },
   { title: 'Tags', field: 'tags', fixed: true, show: u => (u.tags.length ? u.tags.map(t => <Badge key={t}><bdi>{t}</bdi></Badge>) : <span class="quiet">none</span>) },
   { title: 'Has password', field: 'password_hash', fixed: true, show: u => (u.password_hash ? 'yes' : 'no') },
+  ownerColumn,
 ]
 
 export function UsersView() {
@@ -97,7 +99,7 @@ export function UserView({ name }: { name: string }) {
               <tbody>
                 {all.map(p => (
                   <tr key={p.vhost}>
-                    <td data-label="Virtual host"><Name>{p.vhost}</Name></td>
+                    <td data-label="Virtual host"><Name>{p.vhost}</Name><OwnerBadge of={p} /></td>
                     {(['configure', 'write', 'read'] as const).map(k => <td key={k} data-label={k}>{p[k] ? <code><bdi>{p[k]}</bdi></code> : <span class="quiet">nothing</span>}</td>)}
                     <td class="number">
                       <button type="button" class="small" onClick={() => edit(p)}>Edit</button>{' '}
@@ -139,7 +141,7 @@ function Permit({ user, permission, close }: { user: string; permission: Partial
   )
 }
 
-interface VHost {
+interface VHost extends Owned {
   name: string
   description?: string
   messages_ready?: number
@@ -159,6 +161,7 @@ export function VHostsView() {
     { title: 'Ready', field: 'messages_ready', number: true, show: v => count(v.messages_ready) },
     { title: 'Unacked', field: 'messages_unacknowledged', number: true, show: v => count(v.messages_unacknowledged) },
     { title: 'Limits', field: 'limits', fixed: true, show: v => <LimitsText kind="vhost" of={limitsOf(v.name)} /> },
+    ownerColumn,
     { title: 'Actions', field: 'change', fixed: true, show: v => (
       <>
         <button type="button" class="small" disabled={!limits} onClick={() => limit(v.name)}>Limits</button>{' '}
