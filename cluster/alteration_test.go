@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 )
 
 // alteration returns the command that gives the named queue these arguments.
@@ -115,5 +116,56 @@ func TestConcurrentAlterationIsRefused(t *testing.T) {
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "x", Type: "direct", Arguments: table(alternateExchange, "first")}))
 	if a.DeclareExchange(ExchangeSpec{Name: "x", Type: "direct", Arguments: table(alternateExchange, "second")}) == nil {
 		t.Error("the refused arguments are accepted")
+	}
+}
+
+// alterableTexts has a valid value for each alterable argument that is no number.
+var alterableTexts = map[string]string{
+	"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": "k", "x-dead-letter-strategy": "at-least-once",
+	"x-overflow": "block-publish", "x-queue-mode": "lazy", "x-delayed-retry-type": "all", "x-group-by": "routing-key",
+	"x-dispatch": "least-busy", "x-max-delivery-rate": "5/s", "x-max-age": "1D", "x-queue-leader-locator": "balanced",
+}
+
+// allAlterable returns every argument that a policy can also set for a type of queue.
+func allAlterable(kind string) (args wire.Table) {
+	for _, rule := range policy.QueueArguments {
+		if !policy.Alterable(rule.Name) || !rule.AppliesTo(kind) {
+			continue
+		}
+		for _, v := range []wire.Value{wire.String(alterableTexts[rule.Name]), wire.Int64(600_000), wire.Int64(16), wire.Int64(2)} {
+			if args = args.Set(rule.Name, v); rule.Check(args) == "" {
+				break
+			}
+		}
+	}
+	return args
+}
+
+// An altered queue runs, and is routed to, like one that was declared so.
+func TestAlteredIsLikeDeclared(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	for _, kind := range []string{typeClassic, typeQuorum, typeStream} {
+		declare := func(name string, args wire.Table) string {
+			_, err := n.connect().DeclareQueue(QueueSpec{Name: kind + name, Durable: true, Arguments: args.Set(argQueueType, wire.String(kind))})
+			must(t, err)
+			return kind + name
+		}
+		compare := func(altered, declared string) {
+			t.Helper()
+			running := func(name string) *policy.Settings { return n.engines.get(n.State().Queue("/", name).ID).settings.Load() }
+			if got, want := running(altered), running(declared); !got.Equal(*want) {
+				t.Errorf("%s runs with\n%+v, but %s with\n%+v", altered, got, declared, want)
+			}
+			got, want := n.Routes("/").Queue(altered), n.Routes("/").Queue(declared)
+			if got.BlocksAtLimit() != want.BlocksAtLimit() || got.DeadLetters() != want.DeadLetters() {
+				t.Errorf("%s has other marks than %s", altered, declared)
+			}
+		}
+		altered, plain, full := declare("-altered", nil), declare("-plain", nil), declare("-full", allAlterable(kind))
+		n.alter(t, altered, allAlterable(kind))
+		compare(altered, full)
+		n.alter(t, altered, nil)
+		compare(altered, plain)
 	}
 }

@@ -101,6 +101,47 @@ func TestAlteredQueuesFollowTheirArguments(t *testing.T) {
 	})
 }
 
+// The queue's engine keeps running on a node that learns of the alteration from a snapshot.
+func TestAlterationArrivesInASnapshot(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startSite(t, 3, testcluster.Patient, func(c *config.Config) { c.Machine.ShortLogs.Commands = 4 })
+		time.Sleep(5 * time.Second) // all become voters
+		s.declare("q", "classic", nil)
+		s.ok(s.admin.MoveQueue(s.ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: "q", Node: s.Nodes[2].Name}))
+		s.put("q", "a", "b", "c")
+		s.Isolate(s.Nodes[2])
+		time.Sleep(10 * time.Second)
+		s.alter("q", "x-max-length=1")
+		for i := range 40 {
+			s.exchange(fmt.Sprint("x", i), "direct", nil)
+			time.Sleep(time.Second)
+		}
+		s.Heal()
+		time.Sleep(30 * time.Second)
+		s.mentions(s.Nodes[2].Log(), "snapshot")
+		s.expect("q", "c")
+	})
+}
+
+// A publisher on another node is blocked by the new limit, and released when it goes.
+func TestAlteredLimitBlocksARunningPublisher(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startSite(t, 2)
+		s.declare("q", "classic", nil)
+		s.ok(s.admin.MoveQueue(s.ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: "q", Node: s.Nodes[1].Name}))
+		s.put("q", "a")
+		s.alter("q", "x-max-length=1", "x-overflow=block-publish")
+		confirm, err := s.channel().PublishWithDeferredConfirm("", "q", false, false, amqp.Publishing{Body: []byte("b")})
+		s.must(err)
+		time.Sleep(5 * time.Second)
+		s.equal("messages of the full queue", s.queue("q").GetMessagesReady(), 1)
+		s.alter("q", "x-max-length", "x-overflow")
+		time.Sleep(5 * time.Second)
+		s.equal("the confirm", confirm.Acked(), true)
+		s.expect("q", "a", "b")
+	})
+}
+
 func TestAlteredConsumerTimeoutReachesRunningConsumers(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		s := startSite(t, 1)
@@ -182,6 +223,24 @@ func TestFormerDeclarersOfAllNodes(t *testing.T) {
 		s.ok(s.admin.AlterArguments(s.ctx, &adminv1.AlterArgumentsRequest{Vhost: "/", Name: "q", ForgetFormer: true}))
 		s.equal("declarers afterwards", declarers(), []string{})
 		s.equal("the old arguments afterwards", s.accepts("q", old), false)
+	})
+}
+
+func TestAlterationsAreEvents(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startSite(t, 2)
+		s.declare("q", "quorum", nil)
+		s.exchange("x", "direct", nil)
+		s.declare("events", "classic", nil)
+		s.must(s.channel().QueueBind("events", "*.altered", "amq.rabbitmq.event", false, nil))
+		s.ok(s.admin.PauseQueue(s.ctx, &adminv1.PauseQueueRequest{Vhost: "/", Name: "q"}))
+		s.alter("q", "x-max-length=1")
+		s.alterExchange("x", "alternate-exchange=amq.fanout")
+		for _, want := range []string{"queue.altered q", "exchange.altered x"} {
+			event := s.get("events")
+			s.equal("event", fmt.Sprint(event.RoutingKey, " ", event.Headers["name"]), want)
+		}
+		s.expect("events")
 	})
 }
 
