@@ -169,3 +169,20 @@ func TestAlteredIsLikeDeclared(t *testing.T) {
 		compare(altered, plain)
 	}
 }
+
+// A change that ends undo and lowers a limit by an argument is still covered by undo.
+func TestUndoGuardsSeeAlterations(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	_, err := n.connect().DeclareQueue(QueueSpec{Name: "q", Durable: true})
+	must(t, err)
+	undo := meta.Policy{VHost: "/", Name: "undo", Pattern: "^q$", Definition: []byte(`{"undo":"1h"}`)}
+	must(t, n.putPolicy(undo))
+	for argument, guards := range map[string]int{"x-max-length": 1, "x-ack-lease": 0} {
+		begin, _ := n.undo.guards.plan(SettingsChange{VHost: "/", Policies: []policy.Step{{Before: &undo}},
+			Arguments: map[string][]byte{"q": table(argument, 1).Encode()}})
+		if len(begin) != guards {
+			t.Errorf("%s: got %d guards, want %d", argument, len(begin), guards)
+		}
+	}
+}
