@@ -88,7 +88,7 @@ export function FormerArguments({ target, of, editable }: { target: Target; of?:
   return (
     <Card title="Former arguments" id="former" actions={editable && <button type="button" onClick={() => ask(true)}>Stop accepting</button>}>
       <dl class="facts">
-        {of.arguments.map((values, i) => <div key={i}><dt>Still accepted</dt><dd><Arguments settings of={values} /></dd></div>)}
+        {of.arguments.map((values, i) => <div key={i}><dt>Still accepted</dt><dd>{Object.keys(values).length ? <Arguments settings of={values} /> : 'a declaration without arguments'}</dd></div>)}
       </dl>
       {of.unreachable_nodes.length > 0 && <Notice kind="warn">The clients of {of.unreachable_nodes.join(', ')} are missing.</Notice>}
       {of.declarers.length === 0 ? <p class="empty">No client has declared them since the change.</p> : <Table rows={of.declarers} columns={[
