@@ -59,7 +59,7 @@ func TestEmptyTargets(t *testing.T) {
 		alarms consume_event_stream eval ping report revive shutdown stop wait`)
 	// These choose no queue, node or cluster, or have no default.
 	noTarget := oneOf(`output formatter columns user .*file tls-.* .*-ca erlang-cookie advertise cluster-id
-		body header rate behaviour quorum type ack-mode before pattern definition set`)
+		body header rate behaviour quorum type ack-mode before pattern definition set argument remove`)
 
 	n := newNode(t, "empty")
 	config := "--config=" + filepath.Join(t.TempDir(), "contexts.yaml")

@@ -9,10 +9,10 @@ import (
 // handleMessages has patterns for the commands that can move or destroy messages. In them, an unset
 // variable of a script must not select the default queue, node or cluster without a warning.
 var handleMessages = []string{
-	"queues delete", "queues purge", "queues get", "queues redrive", "queues move", "queues convert", "queues recover",
+	"queues delete", "queues purge", "queues get", "queues redrive", "queues move", "queues convert", "queues alter", "queues recover",
 	"queues *-member", "queues grow", "queues shrink", "messages delete", "messages move", "messages edit",
 	"delayed cancel", "delayed release", "streams delete", "streams trim", "streams super delete", "mqtt * delete",
-	"exchanges delete", "exchanges convert", "vhosts delete", "policies set", "policies delete",
+	"exchanges delete", "exchanges convert", "exchanges alter", "vhosts delete", "policies set", "policies delete",
 	"parameters set", "parameters delete", "shovels set", "shovels enable", "shovels delete",
 	"federation set", "federation enable", "federation delete", "definitions import", "definitions apply",
 	"backup restore", "undo restore", "undo erase", "migrate start", "migrate finish", "migrate abort", "migrate back",
