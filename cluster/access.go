@@ -40,6 +40,7 @@ type Access struct {
 	conn    connection
 	client  Client          // see AuditAs; may be nil
 	ctx     context.Context // bounds an administrative operation; nil for a connection
+	draft   *Draft          // nil unless the changes go to a draft
 
 	channels  int                        // open channels; guarded by usage.mu
 	consumers int                        // likewise
@@ -217,6 +218,9 @@ func (a *Access) Close() {
 
 // propose commits a change in the name of the connection's user.
 func (a *Access) propose(c meta.Command) (meta.Result, error) {
+	if a.draft != nil {
+		return a.draft.add(c)
+	}
 	ctx := a.broker.records.countCascade(c).in(a.context())
 	return a.broker.cluster.ProposeAs(audit.WithActor(ctx, a.actor()), a.user.Name, c)
 }

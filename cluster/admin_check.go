@@ -31,6 +31,9 @@ func CheckVHost(v *meta.VHost) error {
 	return cmp.Or(checkTags("vhost", v.Tags), checkQueueTypeName("vhost", "default_queue_type", v.DefaultQueueType))
 }
 
+// CheckOwner checks the name of an owner of objects; see meta.ManagedBy.
+func CheckOwner(name string) error { return checkName("definitions", "owner", name) }
+
 // CheckUser checks a user as PutUser does, except for CheckPlainTags, and without the cost of hashing.
 func CheckUser(name string, s Secret, tags []string) error {
 	return cmp.Or(checkName("user", "name", name), checkTags("user", tags), s.check())

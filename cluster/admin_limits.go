@@ -12,7 +12,7 @@ import (
 // queues and messages stay.
 func (ad *Admin) SetVHostLimits(ctx context.Context, vhost string, l Limits) error {
 	defer ad.names.lock(vhost)()
-	if err := cmp.Or(CheckVHostLimits(l), needVHost(ad.broker.State(), vhost)); err != nil {
+	if err := cmp.Or(CheckVHostLimits(l), needVHost(ad.state(), vhost)); err != nil {
 		return err
 	}
 	return ad.setLimits(ctx, limitsParameter(VHostLimitsComponent, vhost), ad.encodeLimits(l))
@@ -21,7 +21,7 @@ func (ad *Admin) SetVHostLimits(ctx context.Context, vhost string, l Limits) err
 // SetUserLimits is like SetVHostLimits for a user.
 func (ad *Admin) SetUserLimits(ctx context.Context, user string, l Limits) error {
 	defer ad.names.lock(user)()
-	if err := cmp.Or(CheckUserLimits(l), needUser(ad.broker.State(), user)); err != nil {
+	if err := cmp.Or(CheckUserLimits(l), needUser(ad.state(), user)); err != nil {
 		return err
 	}
 	return ad.setLimits(ctx, limitsParameter(UserLimitsComponent, user), ad.encodeLimits(l))
@@ -40,7 +40,7 @@ func (ad *Admin) setLimits(ctx context.Context, p meta.Parameter, value []byte) 
 	if p.Value = value; p.Value != nil {
 		return ad.commit(ctx, meta.PutParameter{Parameter: p})
 	}
-	if ad.broker.State().Parameter(p.VHost, p.Component, p.Name) == nil {
+	if ad.state().Parameter(p.VHost, p.Component, p.Name) == nil {
 		return nil
 	}
 	err := ad.DeleteParameter(ctx, p.VHost, p.Component, p.Name)
@@ -72,10 +72,10 @@ func (ad *Admin) PutParameter(ctx context.Context, p meta.Parameter) (created bo
 // RabbitMQ, because tools read it back and compare.
 func (ad *Admin) putVHostLimits(ctx context.Context, p *meta.Parameter) (created bool, err error) {
 	defer ad.names.lock(p.VHost)()
-	if err := needVHost(ad.broker.State(), p.VHost); err != nil {
+	if err := needVHost(ad.state(), p.VHost); err != nil {
 		return false, err
 	}
-	created = ad.broker.State().Parameter(p.VHost, p.Component, p.Name) == nil
+	created = ad.state().Parameter(p.VHost, p.Component, p.Name) == nil
 	value := storedLimits(p).json()
 	if value == nil && ad.ToolsLikeRabbitMQ() {
 		value = []byte("{}")

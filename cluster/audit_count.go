@@ -36,11 +36,15 @@ func (d doomed) sum() (all *audit.Count) {
 func uncounted(queues []*meta.Queue) doomed {
 	d := doomed{}
 	for _, q := range queues {
-		if !q.Hidden() && (!q.Role().IsStore() || q.Role() == meta.RoleDelay) {
+		if holdsForConsumers(q) {
 			d[q.ID] = &audit.Count{Uncounted: true}
 		}
 	}
 	return d
+}
+
+func holdsForConsumers(q *meta.Queue) bool {
+	return !q.Hidden() && (!q.Role().IsStore() || q.Role() == meta.RoleDelay)
 }
 
 const (

@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
@@ -80,17 +82,9 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 	if err := a.checkEnds(b); err != nil {
 		return err
 	}
-	from, to := resource{kindExchange, b.Source, a.vhost}, destination(b)
-	x, err := a.broker.finder.needExchange(from)
+	to := destination(b)
+	x, q, err := a.ends(b)
 	if err != nil {
-		return err
-	}
-	var q *meta.Queue
-	if to.kind == kindExchange {
-		if err := a.FindExchange(to.name); err != nil {
-			return err
-		}
-	} else if q, _, err = a.broker.finder.needQueue(to); err != nil {
 		return err
 	}
 	queueType := ""
@@ -105,26 +99,63 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 			return err
 		}
 	}
-	if second := a.broker.SecondKey(b); second != "" && !a.user.Elevated() && a.user.RestrictsTopics() {
-		if err := a.checkTopic(auth.Read, b.Source, []byte(second)); err != nil {
-			return err
-		}
+	if err := a.checkSecondKey(b, q); err != nil {
+		return err
 	}
-	if a.broker.State().Binding(b) != nil {
-		a.broker.finder.waitAllApplied()
+	if a.State().Binding(b) != nil {
+		if a.draft == nil {
+			a.broker.finder.waitAllApplied()
+		}
 		return nil
 	}
-	if err := CheckBindingCost(a.broker.State(), x, b); err != nil && (a.ctx == nil || !Restores(a.ctx)) {
+	if err := CheckBindingCost(a.State(), x, b); err != nil && (a.ctx == nil || !Restores(a.ctx)) {
 		return err
 	}
 	if !a.broker.hasObjectRoom(a.vhost) {
 		return errPrecondition("cannot bind '%s': "+shareUsedUp, to.name, a.vhost)
 	}
 	result, err := a.propose(meta.Bind{Binding: *b})
-	if err == nil && result.Created && x.Type == exchange.RecentHistory {
-		err = a.replayHistory(b)
+	if err == nil && result.Created && x.Type == exchange.RecentHistory && a.draft == nil {
+		err = a.broker.replayHistory(b)
 	}
 	return clientError(err, to)
+}
+
+// ends returns the source of b, and its destination if that is a queue. Errors: 404, 541.
+func (a *Access) ends(b *meta.Binding) (x *meta.Exchange, q *meta.Queue, err error) {
+	from, to := resource{kindExchange, b.Source, a.vhost}, destination(b)
+	x, err = a.lookUpExchange(from)
+	if x == nil {
+		return nil, nil, cmp.Or(err, errNotFound(from))
+	}
+	if to.kind == kindExchange {
+		if other, err := a.lookUpExchange(to); other == nil {
+			return nil, nil, cmp.Or(err, errNotFound(to))
+		}
+		return x, nil, nil
+	}
+	q, err = a.lookUpQueue(to)
+	if q == nil {
+		return nil, nil, cmp.Or(err, errNotFound(to))
+	}
+	return x, q, nil
+}
+
+// checkSecondKey checks the topic permission for the further key that a binding to a queue of MQTT
+// has. Only the routes know that key, so they must have both ends already.
+func (a *Access) checkSecondKey(b *meta.Binding, q *meta.Queue) error {
+	if a.user.Elevated() || !a.user.RestrictsTopics() {
+		return nil
+	}
+	if a.draft != nil && q != nil && q.Role() != meta.RoleOrdinary {
+		if s := a.broker.State(); s.Queue(b.VHost, q.Name) == nil || s.Exchange(b.VHost, b.Source) == nil {
+			return errAccessRefused(fmt.Sprintf("user '%s' can bind %s only once both ends exist", a.user.Name, destination(b)))
+		}
+	}
+	if second := a.broker.SecondKey(b); second != "" {
+		return a.checkTopic(auth.Read, b.Source, []byte(second))
+	}
+	return nil
 }
 
 // checkBindingTo applies the rules of x's exchange type to a binding. queueType is empty if the
@@ -144,8 +175,11 @@ func (a *Access) unbind(b *meta.Binding) error {
 	if err := a.checkEnds(b); err != nil {
 		return err
 	}
-	state := a.broker.State()
+	state := a.State()
 	if state.Binding(b) == nil {
+		if a.draft != nil {
+			return nil
+		}
 		if err := a.broker.finder.catchUp(destination(b)); err != nil {
 			return err
 		}

@@ -57,7 +57,8 @@ func (c *creations) reserve(ctx context.Context, limit int, count func() int, fu
 }
 
 // reserveQueue is usage.declareQueue with the Bounds too.
-func (b *Broker) reserveQueue(ctx context.Context, r resource, kind string) (done func(), _ error) {
+func (a *Access) reserveQueue(ctx context.Context, r resource, kind string) (done func(), _ error) {
+	b := a.broker
 	l := b.bounds(r.vhost)
 	if !slices.Contains(l.QueueTypes, kind) {
 		return nil, errPrecondition("cannot declare queue '%s': queue type '%s' is disabled", r.name, kind)
@@ -65,11 +66,11 @@ func (b *Broker) reserveQueue(ctx context.Context, r resource, kind string) (don
 	if !b.hasObjectRoom(r.vhost) {
 		return nil, errPrecondition("cannot declare queue '%s': "+shareUsedUp, r.name, r.vhost)
 	}
-	inCluster, err := b.newQueues.reserve(ctx, l.Queues, func() int { return b.State().NumQueues() }, func() error {
+	inCluster, err := b.newQueues.reserve(ctx, l.Queues, func() int { return a.State().NumQueues() }, func() error {
 		return errObjectLimit("cannot declare queue '%s': queue limit in cluster (%d) is reached", r.name, l.Queues)
 	})
-	if err != nil {
-		return nil, err
+	if err != nil || a.draft != nil { // see Draft.reserveQueues
+		return inCluster, err
 	}
 	inVHost, err := b.usage.declareQueue(ctx, r)
 	if err != nil {
@@ -80,12 +81,13 @@ func (b *Broker) reserveQueue(ctx context.Context, r resource, kind string) (don
 }
 
 // reserveExchange and reserveVHost always have room for an object that exists.
-func (b *Broker) reserveExchange(r resource) (done func(), _ error) {
+func (a *Access) reserveExchange(r resource) (done func(), _ error) {
+	b := a.broker
 	limit := b.bounds(r.vhost).Exchanges
-	done, err := b.newExchanges.reserve(b.tasks.Context(), limit, func() int { return b.State().NumExchanges() }, func() error {
+	done, err := b.newExchanges.reserve(b.tasks.Context(), limit, func() int { return a.State().NumExchanges() }, func() error {
 		return errObjectLimit("cannot declare %s: exchange limit of %d is reached", r, limit)
 	})
-	if err != nil && b.State().Exchange(r.vhost, r.name) != nil {
+	if err != nil && a.State().Exchange(r.vhost, r.name) != nil {
 		return func() {}, nil
 	}
 	return done, err
@@ -94,12 +96,12 @@ func (b *Broker) reserveExchange(r resource) (done func(), _ error) {
 func (ad *Admin) reserveVHost(ctx context.Context, name string) (done func(), _ error) {
 	limit := ad.broker.bounds(name).VHosts
 	count := func() int {
-		return len(slices.DeleteFunc(slices.Collect(ad.broker.State().VHosts()), func(v *meta.VHost) bool { return v.Name == ad.broker.opts.OwnVHost }))
+		return len(slices.DeleteFunc(slices.Collect(ad.state().VHosts()), func(v *meta.VHost) bool { return v.Name == ad.broker.opts.OwnVHost }))
 	}
 	done, err := ad.newVHosts.reserve(ctx, limit, count, func() error {
 		return errObjectLimit("cannot create vhost '%s': vhost limit of %d is reached", name, limit)
 	})
-	if err != nil && ad.broker.State().VHost(name) != nil {
+	if err != nil && ad.state().VHost(name) != nil {
 		return func() {}, nil
 	}
 	return done, err

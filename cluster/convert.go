@@ -25,7 +25,7 @@ func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 		if kind == typeClassic {
 			return a.broker.leaders.Return(ctx, q.VHost, q.Name)
 		}
-		return a.replicate(ctx, resource{kindQueue, CleanName(name), a.vhost}, q, a.broker.groupSize(a.vhost, q.Name, args))
+		return a.replicate(ctx, resource{kindQueue, CleanName(name), a.vhost}, q, a.groupSize(q.Name, args))
 	}, change)
 }
 

@@ -46,13 +46,13 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
-	if x := a.broker.State().Exchange(a.vhost, s.Name); x != nil {
+	if x := a.State().Exchange(a.vhost, s.Name); x != nil {
 		return a.redeclareExchange(x, &s)
 	}
 	if err := a.checkNewExchange(r, &s); err != nil {
 		return err
 	}
-	done, err := a.broker.reserveExchange(r)
+	done, err := a.reserveExchange(r)
 	if err != nil {
 		return err
 	}
@@ -125,6 +125,7 @@ func (a *Access) newExchange(s *ExchangeSpec) meta.Exchange {
 		Internal:   s.Internal,
 		Arguments:  s.Arguments.Encode(),
 		Creator:    a.user.Name,
+		ManagedBy:  s.ManagedBy,
 	}
 	if x.Type == exchange.Delayed || x.Type == exchange.RecentHistory {
 		x.Leader = a.broker.opts.NodeID
@@ -166,7 +167,7 @@ func (a *Access) DeleteExchange(name string, ifUnused bool) error {
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
-	x, err := a.broker.finder.exchange(r)
+	x, err := a.lookUpExchange(r)
 	if x == nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
@@ -15,7 +16,7 @@ func (b *Broker) openExchangeFeatures() {
 		Clock:      b.cluster.Clock(),
 		Logger:     b.messageLog(),
 		Routes:     b.firstRoutes,
-		State:      b.State,
+		State:      b.applying.Load, // the routes are never ahead of it
 		LeaderOf:   b.leaders.LeaderOf,
 		Reachable:  b.cluster.Reachable,
 		TightDisks: b.cluster.TightDisks,
@@ -36,8 +37,7 @@ func (b *Broker) firstRoutes() *routing.Snapshot {
 }
 
 // replayHistory sends the source exchange's recent history to the destination of a new binding.
-func (a *Access) replayHistory(bind *meta.Binding) error {
-	b := a.broker
+func (b *Broker) replayHistory(bind *meta.Binding) error {
 	ctx, cancel := context.WithTimeout(b.tasks.Context(), b.opts.CommitTimeout)
 	defer cancel()
 	return b.sender.Replay(ctx, bind)
@@ -47,16 +47,19 @@ func (a *Access) replayHistory(bind *meta.Binding) error {
 // startup.
 func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 	<-b.routed
-	from := e.deadLetterSource()
-	if e.settings.Load().Undo {
+	set, routes := e.configuration(&b.routing)
+	from := e.sourceUnder(set)
+	from.Routes = routes
+	if set.Undo {
 		from.MayRefuse = b.mayRefuse
 	}
 	b.sender.DeadLetter(from, l)
 }
 
 // deadLetterSource returns the queue's current dead-letter settings.
-func (e *engine) deadLetterSource() republish.Source {
-	set := e.settings.Load()
+func (e *engine) deadLetterSource() republish.Source { return e.sourceUnder(e.settings.Load()) }
+
+func (e *engine) sourceUnder(set *policy.Settings) republish.Source {
 	return republish.Source{VHost: e.def.VHost, Queue: e.def.Name, Quorum: e.def.Group != 0, AtLeastOnce: set.AtLeastOnce,
 		Exchange: set.DeadLetterExchange, RoutingKey: set.DeadLetterRoutingKey}
 }

@@ -102,7 +102,7 @@ func (ad *Admin) putRestore(ctx context.Context, r UnfinishedRestore) error {
 
 // Thaw ends the restore with the VHost and Node of r, if there is one.
 func (ad *Admin) Thaw(ctx context.Context, r UnfinishedRestore) error {
-	if ad.broker.State().Parameter("", "", r.Parameter()) == nil {
+	if ad.state().Parameter("", "", r.Parameter()) == nil {
 		return nil
 	}
 	return ad.DeleteParameter(ctx, "", "", r.Parameter())

@@ -17,19 +17,17 @@ const (
 
 // balanced reports whether a queue is to be led by the node with the fewest queues: by its
 // arguments, else by a policy, else by the configuration.
-func (b *Broker) balanced(q *meta.Queue, args wire.Table) bool {
+func (a *Access) balanced(q *meta.Queue, args wire.Table) bool {
 	for _, key := range []string{argLocator, argMasterLocator} {
 		if v, ok := args.Get(key); ok && v.Kind == wire.KindString {
 			return v.Str != clientLocal
 		}
 	}
-	b.mu.RLock()
-	effective := b.policies.in(q.VHost).ForQueue(q.Name, q.Type)
-	b.mu.RUnlock()
+	effective := a.policies().ForQueue(q.Name, q.Type)
 	for _, key := range []string{policyLocator, policyMasterLocator} {
 		if v, ok := effective.Get(key); ok {
 			return v.Text != clientLocal
 		}
 	}
-	return b.opts.Balanced
+	return a.broker.opts.Balanced
 }

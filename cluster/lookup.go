@@ -38,6 +38,10 @@ func (f *finder) catchUp(r resource) error {
 	return nil
 }
 
+// CatchUp waits until this node has applied all that was committed before the call. It fails after the
+// commit timeout, with the errors of package meta.
+func (b *Broker) CatchUp(ctx context.Context) error { return b.deleter.majority(ctx) }
+
 // waitAllApplied waits, for at most the commit timeout, until the other nodes have applied this
 // node's state. A redeclare needs it: the original declare may still be in flight, and success
 // promises that all nodes know the entity. It returns at once if nothing is in flight.
@@ -153,6 +157,23 @@ func (f *finder) needExchange(r resource) (*meta.Exchange, error) {
 		err = errNotFound(r)
 	}
 	return x, err
+}
+
+// lookUpExchange is finder.exchange in a's State.
+func (a *Access) lookUpExchange(r resource) (*meta.Exchange, error) {
+	if a.draft != nil {
+		return a.State().Exchange(r.vhost, r.name), nil
+	}
+	return a.broker.finder.exchange(r)
+}
+
+// lookUpQueue is finder.queue in a's State.
+func (a *Access) lookUpQueue(r resource) (*meta.Queue, error) {
+	if a.draft != nil {
+		return a.State().Queue(r.vhost, r.name), nil
+	}
+	q, _, err := a.broker.finder.queue(r)
+	return q, err
 }
 
 // FindExchange checks that an exchange exists, catching up with the cluster if necessary. A

@@ -101,7 +101,7 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 		if use == mqttstore.ForWills && mq.wills.areStored() {
 			q.Arguments = wire.Table{{Name: "x-retains", Value: wire.Bool(false)}}.Encode()
 		}
-		r, err = a.proposeReplicated(&q.Group, placement{leader: mq.leaders.Place(false).Node, size: min(mq.opts.GroupSize, MaxGroupSize)},
+		r, err = a.proposeReplicated(&q.Group, placement{leader: mq.cluster.Run().Node, size: min(mq.opts.GroupSize, MaxGroupSize)},
 			func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: q}) })
 	}
 	if err == nil && use == mqttstore.ForRetained && r.Queue.RetainsNothing() {

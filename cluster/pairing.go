@@ -172,6 +172,6 @@ func (b *Broker) DeclareLike(ctx context.Context, like *meta.Queue, x *meta.Exch
 		return err
 	}
 	args, _ := wire.ParseTable(q.Arguments) // unreadable arguments have no effect
-	_, err = a.proposeReplicated(&q.Group, b.placementOf(&q, args, leader), declare)
+	_, err = a.proposeReplicated(&q.Group, a.placementOf(&q, args, leader), declare)
 	return err
 }

@@ -53,7 +53,7 @@ func (a *Access) CheckTopicWrite(exchange string, key []byte) error {
 // existing topic exchanges are restricted. The caller has checked RestrictsTopics.
 func (a *Access) checkTopic(op auth.Operation, name string, key []byte) error {
 	unrestricted := func() bool {
-		x := a.broker.State().Exchange(a.vhost, name)
+		x := a.State().Exchange(a.vhost, name)
 		return x == nil || x.Type != exchange.Topic
 	}
 	// The lookup costs more than a pattern or a known right, and less than a question to a provider.

@@ -19,6 +19,7 @@ type policies struct {
 	last    atomic.Pointer[policy.Settings] // see shared
 	freezer freezer
 	silent  map[uint64]bool // see silentCopies
+	pending reconfiguration
 
 	requeueToBack bool         // see Options.RequeueToBack
 	defaultUndo   string       // see Options.DefaultUndo; it never changes
@@ -125,25 +126,6 @@ func (p *policies) follow(s *meta.State, changes []meta.Change) map[string]touch
 		}
 	}
 	return affected
-}
-
-// reconfigure applies a vhost's current policies to its affected queues.
-func (p *policies) reconfigure(s *meta.State, queues []*engine, vhost string, matters touched) {
-	for _, e := range queues {
-		if e.def.VHost != vhost || !matters(e.def.Name) {
-			continue
-		}
-		set, names := p.currentSettings(s, *e.def)
-		e.policies.Store(names)
-		if set.Equal(*e.settings.Load()) {
-			continue
-		}
-		if e.settings.Store(set); e.stream != nil {
-			e.stream.Configure(streamSettings(set))
-		} else {
-			e.queue.Configure(engineSettings(e.def, set))
-		}
-	}
 }
 
 // settlePolicies chooses a policy mode for vhosts created by releases that always merged matching

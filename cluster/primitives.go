@@ -5,6 +5,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
@@ -17,7 +18,20 @@ func (a *Access) User() *auth.Identity { return a.user }
 func (a *Access) VHost() string { return a.vhost }
 
 // State is Broker.State.
-func (a *Access) State() *meta.State { return a.broker.State() }
+func (a *Access) State() *meta.State {
+	if a.draft != nil {
+		return a.draft.State()
+	}
+	return a.broker.State()
+}
+
+// policies returns the compiled policies of State in a's vhost, or nil.
+func (a *Access) policies() *policy.Set {
+	if a.draft != nil {
+		return a.draft.policiesOf(a.vhost).in(a.vhost)
+	}
+	return a.broker.Policies(a.vhost)
+}
 
 // Handle returns this node's handle to q. It checks no permission.
 func (a *Access) Handle(q *meta.Queue) queue.Handle { return a.broker.engines.handle(q) }

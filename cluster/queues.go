@@ -21,9 +21,7 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 	if s.Passive {
 		return a.passiveQueue(resource{kindQueue, s.Name, a.vhost})
 	}
-	if v, _ := s.Arguments.Get(argQueueType); v.Str == "undefined" { // RabbitMQ 4's word for no type
-		s.Arguments = slices.DeleteFunc(slices.Clone(s.Arguments), func(f wire.Field) bool { return f.Name == argQueueType })
-	}
+	s.dropUndefinedType()
 	generated := s.Name == ""
 	if generated {
 		if err := nameQueue(&s, a.vhost); err != nil {
@@ -45,6 +43,13 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 		}
 		return h, made, err
 	})
+}
+
+// dropUndefinedType removes RabbitMQ 4's word for no type from the arguments.
+func (s *QueueSpec) dropUndefinedType() {
+	if v, _ := s.Arguments.Get(argQueueType); v.Str == "undefined" {
+		s.Arguments = slices.DeleteFunc(slices.Clone(s.Arguments), func(f wire.Field) bool { return f.Name == argQueueType })
+	}
 }
 
 // inspect returns the counts of the queue that find returns. If the queue's leader reports it as
@@ -121,18 +126,7 @@ func (a *Access) ensureQueue(r resource, s *QueueSpec, generated bool) (q *meta.
 		a.broker.finder.waitAllApplied()
 		return q, h, false, nil
 	}
-	if reserved(r.name) && !generated {
-		return nil, nil, false, errReserved(r)
-	}
-	typed := *s
-	typed.Unchecked = s.Unchecked || a.broker.LikeRabbitMQ()
-	if !generated {
-		a.withDefaultType(&typed)
-	}
-	if err := a.checkNewQueue(r, &typed); err != nil {
-		return nil, nil, false, err
-	}
-	q, made, err = a.makeQueue(r, &typed, declaredType(s.Arguments) == typeQuorum)
+	q, made, err = a.createQueue(r, s, generated)
 	if err != nil {
 		return nil, nil, false, err
 	}
@@ -140,6 +134,22 @@ func (a *Access) ensureQueue(r resource, s *QueueSpec, generated bool) (q *meta.
 		awaitElection(h, func() bool { return reachesMajority(&a.broker.core, q) })
 	}
 	return q, h, made, nil
+}
+
+// createQueue checks and proposes a queue that does not exist. made is as for makeQueue.
+func (a *Access) createQueue(r resource, s *QueueSpec, generated bool) (q *meta.Queue, made bool, err error) {
+	if reserved(r.name) && !generated {
+		return nil, false, errReserved(r)
+	}
+	typed := *s
+	typed.Unchecked = s.Unchecked || a.broker.LikeRabbitMQ()
+	if !generated {
+		a.withDefaultType(&typed)
+	}
+	if err := a.checkNewQueue(r, &typed); err != nil {
+		return nil, false, err
+	}
+	return a.makeQueue(r, &typed, declaredType(s.Arguments) == typeQuorum)
 }
 
 func (a *Access) passiveQueue(r resource) (QueueInfo, error) {
@@ -196,10 +206,10 @@ func (a *Access) makeQueue(r resource, s *QueueSpec, namedQuorum bool) (q *meta.
 	}
 	ctx, cancel := context.WithTimeout(a.broker.tasks.Context(), a.broker.opts.CommitTimeout)
 	defer cancel()
-	done, err := a.broker.reserveQueue(ctx, r, kind)
+	done, err := a.reserveQueue(ctx, r, kind)
 	if err != nil {
 		// Another client may have reached the limit by declaring this very queue.
-		if q := a.broker.State().Queue(r.vhost, r.name); q != nil {
+		if q := a.State().Queue(r.vhost, r.name); q != nil {
 			return q, false, nil
 		}
 		return nil, false, err
@@ -213,6 +223,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec, namedQuorum bool) (q *meta.
 		AutoDelete: s.AutoDelete,
 		Exclusive:  s.Exclusive,
 		Creator:    a.user.Name,
+		ManagedBy:  s.ManagedBy,
 		Arguments:  s.Arguments.Encode(),
 	}
 	declared.NamedQuorum = namedQuorum
@@ -228,12 +239,12 @@ func (a *Access) makeQueue(r resource, s *QueueSpec, namedQuorum bool) (q *meta.
 		propose = func() (meta.Result, error) { return a.declareOwned(declare) }
 	}
 	result, err := a.broker.cluster.InRun(func() (meta.Owner, meta.Result, error) {
-		leader := a.broker.leaders.Place(!s.Exclusive && !s.Here && a.broker.balanced(&declared, s.Arguments))
+		leader := a.broker.leaders.Place(a.State(), !s.Exclusive && !s.Here && a.balanced(&declared, s.Arguments))
 		if s.Turn > 0 {
 			leader = a.broker.leaders.PlaceInTurn(s.Turn)
 		}
 		if kind != typeClassic {
-			result, err := a.proposeReplicated(&declared.Group, a.broker.placementOf(&declared, s.Arguments, leader.Node), propose)
+			result, err := a.proposeReplicated(&declared.Group, a.placementOf(&declared, s.Arguments, leader.Node), propose)
 			return leader, result, err
 		}
 		declared.Leader = leader.Node
@@ -246,16 +257,20 @@ func (a *Access) makeQueue(r resource, s *QueueSpec, namedQuorum bool) (q *meta.
 	if err != nil {
 		return nil, false, clientError(err, r)
 	}
-	if result.Created {
-		if keys := inertArguments(s.Arguments); len(keys) > 0 {
-			a.broker.log.Warn("queue arguments without a meaning here are stored and ignored",
-				"vhost", r.vhost, "queue", r.name, "arguments", keys)
-		}
-		if err := checkQueueArguments(r, s.Arguments); err != nil {
-			a.broker.log.Warn("an invalid queue argument is stored and ignored", "vhost", r.vhost, "queue", r.name, "cause", err)
-		}
+	if result.Created && a.draft == nil {
+		a.broker.warnOfIgnored(r, s.Arguments)
 	}
 	return result.Queue, result.Created, nil
+}
+
+// warnOfIgnored logs the arguments of a new queue that have no effect.
+func (b *Broker) warnOfIgnored(r resource, args wire.Table) {
+	if keys := inertArguments(args); len(keys) > 0 {
+		b.log.Warn("queue arguments without a meaning here are stored and ignored", "vhost", r.vhost, "queue", r.name, "arguments", keys)
+	}
+	if err := checkQueueArguments(r, args); err != nil {
+		b.log.Warn("an invalid queue argument is stored and ignored", "vhost", r.vhost, "queue", r.name, "cause", err)
+	}
 }
 
 // DeleteQueue implements queue.delete (docs/behaviour.md 5.14) and returns the number of ready

@@ -32,14 +32,16 @@ func (a *Access) withDefaultType(s *QueueSpec) {
 	if _, ok := s.Arguments.Get(argQueueType); ok {
 		return
 	}
-	if kind := a.broker.QueueTypeIn(a.vhost); kind == typeQuorum || kind == typeStream {
+	if kind := a.broker.queueTypeBy(a.State(), a.vhost); kind == typeQuorum || kind == typeStream {
 		s.Arguments = append(s.Arguments[:len(s.Arguments):len(s.Arguments)], wire.Field{Name: argQueueType, Value: wire.String(kind)})
 	}
 }
 
 // QueueTypeIn returns the default queue type of a vhost, or else of the configuration.
-func (b *Broker) QueueTypeIn(vhost string) string {
-	if v := b.State().VHost(vhost); v != nil && v.DefaultQueueType != "" {
+func (b *Broker) QueueTypeIn(vhost string) string { return b.queueTypeBy(b.State(), vhost) }
+
+func (b *Broker) queueTypeBy(s *meta.State, vhost string) string {
+	if v := s.VHost(vhost); v != nil && v.DefaultQueueType != "" {
 		return v.DefaultQueueType
 	}
 	return b.opts.DefaultQueueType
@@ -55,8 +57,8 @@ func declaredType(args wire.Table) string {
 
 // groupSize returns the number of replicas for a new quorum queue, from its arguments and policies
 // or else the configuration.
-func (b *Broker) groupSize(vhost, name string, args wire.Table) int {
-	return b.groupSizeBy(b.Policies(vhost).ForQueue(name, typeQuorum), args)
+func (a *Access) groupSize(name string, args wire.Table) int {
+	return a.broker.groupSizeBy(a.policies().ForQueue(name, typeQuorum), args)
 }
 
 // groupSizeBy is groupSize for a queue or an exchange to which these policies apply.
@@ -81,12 +83,12 @@ type placement struct {
 }
 
 // placementOf returns the placement of a new quorum queue or stream.
-func (b *Broker) placementOf(q *meta.Queue, args wire.Table, leader string) placement {
+func (a *Access) placementOf(q *meta.Queue, args wire.Table, leader string) placement {
 	if !q.IsStream() {
-		return placement{leader: leader, size: b.groupSize(q.VHost, q.Name, args)}
+		return placement{leader: leader, size: a.groupSize(q.Name, args)}
 	}
-	size := int64(b.opts.GroupSize)
-	if set, _ := policy.QueueSettings(args, b.Policies(q.VHost).ForQueue(q.Name, q.Type)); set.InitialClusterSize > 0 {
+	size := int64(a.broker.opts.GroupSize)
+	if set, _ := policy.QueueSettings(args, a.policies().ForQueue(q.Name, q.Type)); set.InitialClusterSize > 0 {
 		size = set.InitialClusterSize
 	}
 	return placement{leader: leader, size: int(min(size, MaxGroupSize)), streams: true}
@@ -94,7 +96,7 @@ func (b *Broker) placementOf(q *meta.Queue, args wire.Table, leader string) plac
 
 // replicaGroup returns the ID of a Raft group that matches p, creating one if necessary.
 func (a *Access) replicaGroup(p placement) (uint64, error) {
-	s := a.broker.State()
+	s := a.State()
 	zones, crowded := s.Zones(), false
 	for g := range s.ReplicaGroups() {
 		if g.Preferred != p.leader || g.Size != p.size || g.Streams != p.streams {

@@ -133,8 +133,9 @@ func (r *routes) applyPolicies(s *meta.State, vhost string, matters touched) {
 	r.setKeeping(vhost, "")
 }
 
-// publish makes what was compiled so far the routing state of this node.
-func (r *routes) publish() { r.broker.routing.Store(r.builder.Commit()) }
+// publish makes what was compiled so far the routing state of this node, and gives the engines the
+// settings that go with it.
+func (r *routes) publish() { r.broker.policies.pending.finish(&r.broker.routing, r.builder.Commit()) }
 
 // note logs a change that could not be compiled, such as an exchange type from a newer release.
 func (r *routes) note(err error) {

@@ -7,6 +7,7 @@ type ExchangeSpec struct {
 	Name, Type                             string
 	Passive, Durable, AutoDelete, Internal bool
 	Arguments                              wire.Table
+	ManagedBy                              string // the owner of a new exchange; see meta.ManagedBy
 }
 
 // QueueSpec holds the parameters of queue.declare. An empty Name asks for a server-generated one.
@@ -24,6 +25,8 @@ type QueueSpec struct {
 	Tolerant bool
 	// Unchecked does so too, and for those that neither an earlier release nor RabbitMQ knows.
 	Unchecked bool
+	// ManagedBy is the owner of a new queue; see meta.ManagedBy.
+	ManagedBy string
 }
 
 // BindingSpec holds the parameters of a bind or unbind. Destination is a queue for queue.bind and

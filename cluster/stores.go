@@ -19,7 +19,7 @@ func (a *Access) proposeExchange(x meta.Exchange, args wire.Table) (meta.Result,
 	if !x.Durable || x.Leader == "" && x.Sequencer == "" {
 		return a.propose(c)
 	}
-	effective := b.Policies(x.VHost).ForExchange(x.Name, x.Type)
+	effective := a.policies().ForExchange(x.Name, x.Type)
 	if a.storeType(effective, args) != typeQuorum {
 		return a.propose(c)
 	}
@@ -28,7 +28,7 @@ func (a *Access) proposeExchange(x meta.Exchange, args wire.Table) (meta.Result,
 			"vhost", x.VHost, "exchange", x.Name, "reason", err)
 		return a.propose(c)
 	}
-	return a.proposeReplicated(&c.Group, placement{leader: b.leaders.Place(false).Node, size: b.groupSizeBy(effective, args)},
+	return a.proposeReplicated(&c.Group, placement{leader: b.cluster.Run().Node, size: b.groupSizeBy(effective, args)},
 		func() (meta.Result, error) { return a.propose(c) })
 }
 
@@ -41,7 +41,7 @@ func (a *Access) storeType(effective policy.Effective, args wire.Table) string {
 	if v, _ := args.Get(argQueueType); v.Str == typeQuorum || v.Str == typeClassic {
 		return v.Str
 	}
-	return a.broker.QueueTypeIn(a.vhost)
+	return a.broker.queueTypeBy(a.State(), a.vhost)
 }
 
 // ConvertExchange gives the stores of an exchange the type quorum or classic, with their content,

@@ -41,7 +41,7 @@ func (a *Access) CreateSuperStream(name string, partitions []Partition, args wir
 		return false, nil
 	}
 	// Of several concurrent calls, the one that creates the exchange continues.
-	done, err := a.broker.reserveExchange(r)
+	done, err := a.reserveExchange(r)
 	if err != nil {
 		return false, err
 	}

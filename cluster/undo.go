@@ -218,11 +218,17 @@ func Forever(ctx context.Context) context.Context { return context.WithValue(ctx
 func (b *Broker) deletionOf(q *meta.Queue) meta.DeleteQueue {
 	c := meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}
 	if mayShelve(b.State(), q) {
-		if set := b.SettingsOf(q); set.Undo && !set.Frozen {
-			c.Shelve = ageOf(set.UndoAge).Milliseconds()
-		}
+		c.Shelve = shelveFor(b.SettingsOf(q))
 	}
 	return c
+}
+
+// shelveFor returns meta.DeleteQueue.Shelve for a queue with these settings.
+func shelveFor(set *policy.Settings) int64 {
+	if !set.Undo || set.Frozen {
+		return 0
+	}
+	return ageOf(set.UndoAge).Milliseconds()
 }
 
 // engineBin is the queue.Bin of an engine.

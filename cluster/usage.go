@@ -246,7 +246,7 @@ func (u *usage) declareQueue(ctx context.Context, r resource) (done func(), err 
 				return func() {}, nil
 			}
 			a.declaring++
-			return func() { u.declared(r.vhost) }, nil
+			return func() { u.declared(r.vhost, 1) }, nil
 		}
 		settled := a.settled.Next()
 		u.mu.Unlock()
@@ -260,11 +260,26 @@ func (u *usage) declareQueue(ctx context.Context, r resource) (done func(), err 
 	}
 }
 
-func (u *usage) declared(vhost string) {
+// declareQueues reserves room for n queues at once, without waiting. If it succeeds, the caller calls
+// declared.
+func (u *usage) declareQueues(vhost string, n int) (fit bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.change(quota.Owner{Name: vhost}, func(a *account) {
-		a.declaring--
+		_, full := a.limits.reached(MaxQueues, a.queues+a.declaring+n-1)
+		fit = !full
+		if fit {
+			a.declaring += n
+		}
+	})
+	return fit
+}
+
+func (u *usage) declared(vhost string, n int) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.change(quota.Owner{Name: vhost}, func(a *account) {
+		a.declaring -= n
 		a.settled.Wake()
 	})
 }

@@ -51,12 +51,12 @@ func (ad *Admin) SeedVHost(ctx context.Context, name string) (err error) {
 	if len(defaults) == 0 || Restores(ctx) {
 		return nil
 	}
-	if _, restored := UnfinishedRestores(ad.broker.State())[UnfinishedRestore{VHost: name}.Parameter()]; restored {
+	if _, restored := UnfinishedRestores(ad.state())[UnfinishedRestore{VHost: name}.Parameter()]; restored {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ad.broker.opts.CommitTimeout) // the vhost stays if its creator leaves
 	defer cancel()
-	limited := ad.broker.VHostLimits(name) != nil
+	limited := ad.state().Parameter(name, VHostLimitsComponent, VHostLimitsName) != nil
 	for _, d := range defaults {
 		if len(d.Limits) > 0 && !limited {
 			limited, err = true, errors.Join(err, ad.SetVHostLimits(ctx, name, defaultLimits(&d)))

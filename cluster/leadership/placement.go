@@ -11,12 +11,11 @@ import (
 const manyQueues = 1000
 
 // Place chooses the leader of a new queue: this node or, if balanced is set, the node with the
-// fewest queues.
-func (l *Leaders) Place(balanced bool) meta.Owner {
+// fewest queues in s.
+func (l *Leaders) Place(s *meta.State, balanced bool) meta.Owner {
 	if l.network == nil || !balanced {
 		return l.cluster.Run()
 	}
-	s := l.cluster.State()
 	var best []meta.Owner
 	least := -1
 	counting := s.NumQueues() < manyQueues

@@ -171,6 +171,9 @@ func (s *State) WouldClose(c Command) bool {
 	return s.version < CommandVersion && s.closes(versionOf(c))
 }
 
+// Needs reports whether only the nodes with f can apply c.
+func Needs(c Command, f Feature) bool { return versionOf(c) >= f }
+
 // Permits returns the error with which the leader would refuse c for its version, or nil.
 func (s *State) Permits(c Command) error {
 	if version := versionOf(c); version > s.version {

@@ -22,6 +22,8 @@ type Source struct {
 	// MayRefuse is set if the queue must learn which dead letters a full target refuses. It reports
 	// whether a queue on this node may do so.
 	MayRefuse func(id uint64) bool
+	// Routes are those that go with these settings. Nil means the current ones.
+	Routes *routing.Snapshot
 }
 
 // DeadLetterCounts returns how many messages were sent to dead-letter exchanges, by reason. all
@@ -49,7 +51,7 @@ func (s *Sender) Discards(quorum bool) *queue.DiscardCounts {
 // once stay with the source queue, which passes them again with l.To set. They then go to that
 // queue even if the exchange has changed since they were routed.
 func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
-	vhost := s.opts.Routes().VHost(from.VHost)
+	vhost := cmp.Or(from.Routes, s.opts.Routes()).VHost(from.VHost)
 	var x *routing.Exchange
 	if vhost != nil && from.Exchange != nil {
 		x = vhost.Exchange(*from.Exchange)

@@ -1,0 +1,76 @@
+package cluster
+
+import (
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// One change of the metadata may give a queue another dead-letter exchange, create that exchange and
+// delete the former one. New settings with old routes would then lose dead letters, and so would old
+// settings with new routes. So engines get their settings at the moment when the routes are published.
+
+// reconfiguration holds the settings that wait for their routes. Broker.mu guards it.
+type reconfiguration map[*engine]*policy.Settings
+
+// configuration is a queue's settings with the routes of the same state.
+type configuration struct {
+	settings *policy.Settings
+	routes   *routing.Snapshot
+}
+
+// reconfigure resolves the settings of a vhost's affected queues. routes.publish applies them.
+func (p *policies) reconfigure(s *meta.State, queues []*engine, vhost string, matters touched) {
+	for _, e := range queues {
+		if e.def.VHost != vhost || !matters(e.def.Name) {
+			continue
+		}
+		set, names := p.currentSettings(s, *e.def)
+		e.policies.Store(names)
+		if set.Equal(*e.settings.Load()) {
+			delete(p.pending, e)
+			continue
+		}
+		if p.pending == nil {
+			p.pending = reconfiguration{}
+		}
+		p.pending[e] = set
+	}
+}
+
+// finish stores next in table, and applies the settings. An engine learns of a new limit last, so the
+// limit finds its dead-letter route.
+func (r *reconfiguration) finish(table *routing.Table, next *routing.Snapshot) {
+	for e := range *r {
+		e.outgoing.Store(&configuration{e.settings.Load(), table.Load()})
+	}
+	table.Store(next)
+	for e, set := range *r {
+		e.settings.Store(set)
+		e.outgoing.Store(nil)
+		if e.stream != nil {
+			e.stream.Configure(streamSettings(set))
+		} else {
+			e.queue.Configure(engineSettings(e.def, set))
+		}
+	}
+	*r = nil
+}
+
+// configuration returns the engine's settings, and routes that go with them. It takes no lock.
+//
+// finish sets outgoing, stores the routes, stores the settings, and clears outgoing, in this order. If
+// outgoing is nil here, finish has either not begun, and both values are old, or it has ended. Then the
+// settings are either new, and so are the routes loaded after them, or they differ on the second look.
+func (e *engine) configuration(table *routing.Table) (*policy.Settings, *routing.Snapshot) {
+	for {
+		set := e.settings.Load()
+		routes := table.Load()
+		if old := e.outgoing.Load(); old != nil {
+			return old.settings, old.routes
+		}
+		if e.settings.Load() == set {
+			return set, routes
+		}
+	}
+}
