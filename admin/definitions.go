@@ -3,12 +3,17 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
+
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -47,6 +52,8 @@ func (svc *definitionService) ExportDefinitions(_ context.Context, r *adminv1.Ex
 
 // definitionsRequest is a request that carries one file in the older fields, or several.
 type definitionsRequest interface {
+	proto.Message
+	GetVhost() string
 	GetDefinitions() []byte
 	GetFile() string
 	GetFiles() []*adminv1.DefinitionFile
@@ -62,30 +69,52 @@ func filesOf(r definitionsRequest) (files []definitions.File) {
 	return files
 }
 
-// plan parses files and compares them with the cluster. skip leaves out invalid entries.
-func (svc *definitionService) plan(ctx context.Context, files []definitions.File, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
-	s := svc.broker.State()
+// maxTenantFiles bounds the bytes of the files of a user who is no administrator.
+const maxTenantFiles = 16 << 20
+
+// read parses the files of a request. skip leaves out invalid entries.
+func (svc *definitionService) read(ctx context.Context, r definitionsRequest, skip bool) (*definitions.Definitions, error) {
+	s, files, vhost := svc.broker.State(), filesOf(r), r.GetVhost()
+	if c := callerOf(ctx); !c.has(administrator) {
+		if vhost == "" {
+			return nil, c.require(administrator, "the definitions of a whole cluster; name a vhost")
+		}
+		if size := proto.Size(r); size > maxTenantFiles {
+			return nil, violation("files", "%d bytes, want at most %d from a user without the tag %s", size, maxTenantFiles, administrator)
+		}
+	}
 	ctx = definitions.For(ctx, svc.broker)
 	d, err := definitions.ParseFiles(ctx, files, skip)
 	if err != nil {
-		return nil, nil, definitions.AllMistakes(ctx, s, files, vhost, err)
+		if !callerOf(ctx).has(administrator) {
+			return nil, err // the further mistakes could tell of other vhosts
+		}
+		return nil, definitions.AllMistakes(ctx, s, files, vhost, err)
 	}
 	if vhost != "" {
 		if s.VHost(vhost) == nil {
-			return nil, nil, noVHost(vhost)
+			return nil, noVHost(vhost)
 		}
 		if d, err = d.In(vhost); err != nil {
-			return nil, nil, violation("vhost", "%v", err)
+			return nil, violation("vhost", "%v", err)
 		}
 	}
 	if d.Detached() {
-		return nil, nil, violation("vhost", "want a virtual host: the file has the definitions of one and does not say which")
+		return nil, violation("vhost", "want a virtual host: the file has the definitions of one and does not say which")
 	}
+	return d, nil
+}
+
+// plan compares d with s for the caller. skip leaves out what does not fit; the result then lacks it.
+func (svc *definitionService) plan(ctx context.Context, s *meta.State, d *definitions.Definitions, skip bool) (definitions.Plan, *definitions.Definitions, error) {
 	if skip {
 		d = definitions.Fit(s, d)
 	}
 	p, err := definitions.Diff(s, d)
 	if err != nil {
+		return nil, nil, err
+	}
+	if err := p.CheckTags(func(need, what string) error { return callerOf(ctx).require(tag(need), what) }); err != nil {
 		return nil, nil, err
 	}
 	p, wrong := p.CheckLinks(actor(ctx), svc.broker)
@@ -140,32 +169,58 @@ func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1
 }
 
 func (svc *definitionService) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsRequest) (*adminv1.DiffDefinitionsResponse, error) {
-	p, d, err := svc.plan(ctx, filesOf(r), r.GetVhost(), false)
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	out := planOf(p, d, r.GetPrune())
-	out.Warnings = appendProblems(out.Warnings, p.TypeWarnings(svc.broker))
-	out.Effects, err = svc.previews.effects(ctx, p.Changes(svc.broker.State(), r.GetPrune())...)
-	return &adminv1.DiffDefinitionsResponse{Plan: out}, toStatus(err)
+	p, err := svc.apply(ctx, r, false, definitions.ApplyOptions{Compare: true, DryRun: true, Prune: r.GetPrune(),
+		Terms: definitions.Terms{Owner: r.GetOwner(), Alter: r.GetAlter()}})
+	return &adminv1.DiffDefinitionsResponse{Plan: p}, err
 }
 
-func (svc *definitionService) apply(ctx context.Context, files []definitions.File, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
-	p, d, err := svc.plan(ctx, files, vhost, skip)
+// checkOptions refuses the options of a request that do not go together.
+func checkOptions(r definitionsRequest, o *definitions.ApplyOptions) error {
+	switch newer := o.Terms.Owner != "" || o.Terms.Alter || o.Force || o.Fingerprint != ""; {
+	case newer && len(r.GetDefinitions()) > 0:
+		return violation("definitions", "want the content in files: an older node would ignore owner, alter, force and fingerprint")
+	case o.Force && o.Terms.Owner == "":
+		return violation("force", "want an owner: without one, a prune deletes queues whatever they hold")
+	case o.Terms.Owner != "":
+		return cluster.CheckOwner(o.Terms.Owner)
+	}
+	return nil
+}
+
+// apply answers a diff, an import or an apply.
+func (svc *definitionService) apply(ctx context.Context, r definitionsRequest, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
+	if err := checkOptions(r, &o); err != nil {
+		return nil, toStatus(err)
+	}
+	all, err := svc.read(ctx, r, skip)
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	foreseen, err := svc.previews.effects(ctx, p.Changes(svc.broker.State(), o.Prune)...)
-	if err != nil {
-		return nil, toStatus(err)
+	c := callerOf(ctx)
+	o.Actor, o.Terms.AddOnly = c.user.Name, !o.Prune
+	if !c.has(administrator) {
+		o.User = c.as()
 	}
-	o.Actor = callerOf(ctx).user.Name
-	report, err := definitions.Apply(actor(ctx), svc.broker, p, o)
-	if err != nil {
-		return nil, toStatus(err)
+	var d *definitions.Definitions // those of the last plan
+	var foreseen *adminv1.Effects
+	planner := func(s *meta.State) (p definitions.Plan, err error) {
+		p, d, err = svc.plan(ctx, s, all.Under(o.Terms), skip)
+		return p, err
 	}
-	out := planOf(p, d, o.Prune)
-	out.Effects = foreseen
+	o.Review = func(report *definitions.Report, before, after *meta.State) error {
+		if err := d.CheckRoutes(after, svc.broker.PolicyRules(after)); err != nil {
+			return err
+		}
+		var err error
+		foreseen, err = svc.foresee(ctx, report, before, o.Prune)
+		return err
+	}
+	report, err := definitions.Execute(actor(ctx), svc.broker, planner, o)
+	if err != nil {
+		return nil, executionStatus(err)
+	}
+	out := planOf(report.Plan, d, o.Prune)
+	out.Effects, out.Fingerprint, out.Stepwise = foreseen, report.Fingerprint, text(report.Stepwise)
 	if !o.DryRun && slices.Contains(foreseen.GetWarnings(), preview.ShortOfSpace) {
 		warn(ctx, preview.ShortOfSpace)
 	}
@@ -178,6 +233,32 @@ func (svc *definitionService) apply(ctx context.Context, files []definitions.Fil
 	}
 	out.Warnings = append(effects, out.Warnings...)
 	return out, nil
+}
+
+// foresee returns what a plan does to the queues and exchanges of before.
+func (svc *definitionService) foresee(ctx context.Context, report *definitions.Report, before *meta.State, prune bool) (*adminv1.Effects, error) {
+	changes := report.Plan.Changes(before, prune)
+	for _, c := range changes {
+		c.Stepwise = report.Stepwise != ""
+	}
+	foreseen, err := svc.previews.effects(ctx, changes...)
+	// The preview does not see all that a draft stores, such as owners.
+	if warning := preview.Of(svc.broker, nil).DowngradeWarning(); report.EndsDowngrade && !slices.Contains(foreseen.Warnings, warning) {
+		foreseen.Warnings = append(foreseen.Warnings, warning)
+	}
+	return foreseen, err
+}
+
+// executionStatus is toStatus with the whole text, which names the step and what has become of the rest.
+func executionStatus(err error) error {
+	_, ofStep := errors.AsType[*definitions.StepError](err)
+	_, unfinished := errors.AsType[*definitions.UnfinishedError](err)
+	if !ofStep && !unfinished {
+		return toStatus(err)
+	}
+	whole := status.Convert(toStatus(err)).Proto()
+	whole.Message = text(err.Error())
+	return status.ErrorProto(whole)
 }
 
 func (svc *definitionService) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
@@ -194,13 +275,14 @@ func (svc *definitionService) ImportDefinitions(ctx context.Context, r *adminv1.
 	if restores || r.GetHoldBackLinks() {
 		ctx = cluster.HoldBack(ctx)
 	}
-	p, err := svc.apply(ctx, filesOf(r), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
+	o := definitions.ApplyOptions{Spread: r.GetSpreadLeaders(), SkipRefused: restores || r.GetSkipInvalid()}
+	p, err := svc.apply(ctx, r, r.GetSkipInvalid(), o)
 	return &adminv1.ImportDefinitionsResponse{Plan: p}, err
 }
 
 func (svc *definitionService) ApplyDefinitions(ctx context.Context, r *adminv1.ApplyDefinitionsRequest) (*adminv1.ApplyDefinitionsResponse, error) {
-	p, err := svc.apply(ctx, filesOf(r), r.GetVhost(), false,
-		definitions.ApplyOptions{Prune: r.GetPrune(), DryRun: r.GetDryRun()})
+	p, err := svc.apply(ctx, r, false, definitions.ApplyOptions{Prune: r.GetPrune(), DryRun: r.GetDryRun(), Force: r.GetForce(),
+		Terms: definitions.Terms{Owner: r.GetOwner(), Alter: r.GetAlter()}, Fingerprint: r.GetFingerprint()})
 	return &adminv1.ApplyDefinitionsResponse{Plan: p}, err
 }
 

@@ -107,6 +107,8 @@ var statusCodes = []struct {
 	code codes.Code
 }{
 	{groups.ErrTryLater, codes.Aborted}, // wins over what was refused
+	{cluster.ErrOutdated, codes.Aborted},
+	{definitions.ErrPlanChanged, codes.Aborted},
 	{meta.ErrNoVHost, codes.NotFound},
 	{meta.ErrNoUser, codes.NotFound},
 	{meta.ErrNoExchange, codes.NotFound},

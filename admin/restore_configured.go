@@ -100,7 +100,11 @@ func (svc *definitionService) dropOutdatedQueues(ctx context.Context, r *adminv1
 	if restore.Configured == 0 || restore.Source == uncheckedSource {
 		return nil
 	}
-	p, _, err := svc.plan(ctx, filesOf(r), r.GetVhost(), r.GetSkipInvalid())
+	d, err := svc.read(ctx, r, r.GetSkipInvalid())
+	if err != nil {
+		return err
+	}
+	p, _, err := svc.plan(ctx, s, d.Under(definitions.Terms{AddOnly: true}), r.GetSkipInvalid())
 	if err != nil {
 		return err
 	}

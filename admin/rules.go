@@ -187,8 +187,8 @@ var rules = map[string]rule{
 
 	prefix + "DefinitionService/ExportDefinitions": {tag: administrator},
 	prefix + "DefinitionService/ImportDefinitions": {tag: administrator, change: true, whole: true},
-	prefix + "DefinitionService/DiffDefinitions":   {tag: administrator},
-	prefix + "DefinitionService/ApplyDefinitions":  {tag: administrator, change: true, whole: true},
+	prefix + "DefinitionService/DiffDefinitions":   {tag: management, free: administrator},
+	prefix + "DefinitionService/ApplyDefinitions":  {tag: management, free: administrator, change: true, whole: true},
 
 	prefix + "MQTTService/ListMQTTSessions":  {tag: management, free: monitoring},
 	prefix + "MQTTService/GetMQTTClient":     {tag: management, free: monitoring},

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/internal/slots"
@@ -23,6 +24,9 @@ var workingMemory = map[string]int64{
 	adminv1.QueueService_ListDelayedMessages_FullMethodName: maxShown,
 }
 
+// planMemory is about how many bytes the plan and the draft of definitions take for each byte of a file.
+const planMemory = 8
+
 // workSlots stand for half of the memory limit, so one user's calls of a method get a quarter.
 const workSlots = 1024
 
@@ -37,7 +41,7 @@ type workload struct {
 func (w *workload) awaitTurn(ctx context.Context, owner slots.Owner, method string, request any) (*slots.Claim, error) {
 	bytes := workingMemory[method]
 	if r, ok := request.(definitionsRequest); ok {
-		bytes = definitions.WorkingMemory(filesOf(r))
+		bytes = max(definitions.WorkingMemory(filesOf(r)), planMemory*int64(proto.Size(r)))
 	}
 	redrive, _ := request.(*adminv1.RedriveMessagesRequest)
 	paced := redrive.GetRate() > 0 // it mostly sleeps, and may take hours

@@ -4,354 +4,243 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/contain"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// ApplyOptions configure Apply.
+// ApplyOptions configure Execute.
 type ApplyOptions struct {
 	// Prune enables deletions. Queues are deleted with their messages.
 	Prune bool
 	// DryRun checks everything and changes nothing.
 	DryRun bool
+	// Compare is a DryRun that also reports the deletions that would be refused.
+	Compare bool
+	// Terms are those of the plan. With any, a conflict refuses the whole plan.
+	Terms Terms
+	// Force lets an owner's prune delete what is in use.
+	Force bool
+	// Fingerprint, if not empty, is that of the plan which the operator has confirmed.
+	Fingerprint string
+
 	// Spread assigns new queues to all nodes in turn.
 	Spread bool
 	// KeepInvalidLinks stores invalid shovels and upstreams disabled, with a warning.
 	KeepInvalidLinks bool
+	// SkipRefused reports new objects that a limit refuses as conflicts, and applies the rest.
+	SkipRefused bool
+
 	// Actor is the user who makes the changes, and is never deleted.
 	Actor string
-	// Progress, if not nil, is called after each step. Calls are serialized.
-	Progress func(done, total int)
+	// User, if not nil, needs the permissions for each exchange, queue and binding that changes.
+	User *auth.Identity
+	// Review, if not nil, sees the state that the plan leads to, before anything changes. Its error
+	// refuses the plan. It is called again if the plan is made again.
+	Review func(r *Report, before, after *meta.State) error
 }
 
-// Report is the result of Apply.
+// Report is the result of Execute.
 type Report struct {
-	// Counts counts the completed or, with DryRun, planned steps. Deletions need Prune.
-	Counts Counts `json:"counts"`
-	// Conflicts are queues and exchanges that differ from the file and were left unchanged.
-	Conflicts []Step `json:"conflicts,omitempty"`
+	// Plan has the steps that were taken or, with DryRun, would be. Its deletions need Prune.
+	Plan Plan
+	// Counts counts those steps.
+	Counts Counts
+	// Conflicts are the steps that leave an object unlike the file.
+	Conflicts []Step
 	// Warnings describe effects that may be unexpected.
-	Warnings []*Problem    `json:"-"`
-	DryRun   bool          `json:"dry_run,omitempty"`
-	Took     time.Duration `json:"-"`
+	Warnings []*Problem
+	// Fingerprint identifies the steps, and what their objects were before.
+	Fingerprint string
+	// Stepwise says why the steps are not one change, or is empty.
+	Stepwise string
+	// EndsDowngrade says that an earlier release cannot read the metadata after the steps.
+	EndsDowngrade bool
+	DryRun        bool
+	Took          time.Duration
 }
 
-// inFlight bounds concurrent changes. They share Raft entries, so about this many share a sync.
-const inFlight = 512
+// ErrPlanChanged means that the plan is not the one of ApplyOptions.Fingerprint.
+var ErrPlanChanged = errors.New("the cluster has changed since the plan was confirmed")
 
-// phases groups independent kinds. Each phase depends on the earlier ones.
-var phases = [][]Kind{
-	{VHosts},
-	{Users},
-	{Permissions, TopicPermissions},
-	{Parameters, GlobalParameters, Policies},
-	{Exchanges, Queues},
-	{Bindings},
-	{lowerLimits},
-	{links},
-}
+// Planner returns the plan for a state.
+type Planner func(*meta.State) (Plan, error)
 
-// lowerLimits is the phase of limits that would refuse the file's queues; see lowersLimit.
-const lowerLimits Kind = "lower limits"
-
-func (a *application) phaseOf(step *Step) Kind {
-	switch p, ok := step.item.(*parameter); {
-	case ok && a.b.Authors().Authored(p.Component):
-		return links
-	case ok && step.Action != Delete && lowersLimit(a.before, &p.Parameter):
-		return lowerLimits
-	}
-	return step.Kind
-}
-
-// Apply executes a plan in dependency order, then, with Prune, its deletions in reverse. It first
-// refuses, with [Errors], to delete a referenced object, a protected vhost, the actor or the last
-// administrator. After a later error the completed steps remain, and applying again does the rest.
-// The report counts them, and is never nil.
+// Apply executes a plan that deletes nothing, and so holds for later states too.
 func Apply(ctx context.Context, b *cluster.Broker, plan Plan, o ApplyOptions) (*Report, error) {
+	return Execute(ctx, b, func(*meta.State) (Plan, error) { return plan, nil }, o)
+}
+
+// maxAttempts bounds how often Execute plans, while others change the same objects.
+const maxAttempts = 10
+
+// Execute makes the steps of a plan as one change, unless Report.Stepwise says otherwise. If somebody
+// else changes one of its objects before the commit, it plans again. It refuses, with [Errors], to
+// delete a referenced object, a protected vhost, the actor or the last administrator. An error says
+// if it may have changed anything. The report is never nil.
+func Execute(ctx context.Context, b *cluster.Broker, planner Planner, o ApplyOptions) (report *Report, _ error) {
 	start := time.Now()
-	a := &application{b: b, o: o, report: &Report{DryRun: o.DryRun, Warnings: plan.TypeWarnings(b)}}
+	defer func() { report.Took = time.Since(start) }()
+	o.DryRun = o.DryRun || o.Compare
 	if o.Actor != "" {
 		ctx = membership.WithActor(ctx, o.Actor)
 	}
-	if err := a.check(plan); err != nil {
-		return a.report, err
-	}
-	for i := range plan {
-		if a.wanted(plan[i].Action) {
-			a.total++
+	e := &execution{b: b, o: o, planner: planner}
+	for attempt, backoff := 1, new(tasks.Backoff); ; attempt++ {
+		a, err := e.attempt(ctx)
+		if err == nil {
+			return a.report, nil
+		}
+		if attempt == maxAttempts || !e.mayRepeat(err) || !backoff.Wait(ctx) {
+			return &Report{DryRun: o.DryRun}, e.explain(err)
 		}
 	}
-	var changes []cluster.SettingsChange
-	if !o.DryRun {
-		changes = plan.settingsChanges(b.State(), o.Prune)
-	}
-	err := b.Undo().Guards().Around(ctx, func(ctx context.Context) error { return a.run(ctx, plan) }, changes...)
-	a.report.Took = time.Since(start)
-	return a.report, err
 }
 
-// application is one run of Apply.
+// execution is one run of Execute.
+type execution struct {
+	b       *cluster.Broker
+	o       ApplyOptions
+	planner Planner
+
+	partial bool         // some steps have been taken
+	inDoubt *application // the last attempt, while its commit may have succeeded
+}
+
+func (e *execution) attempt(ctx context.Context) (*application, error) {
+	if !e.o.DryRun { // or an outdated node could find that nothing is to do
+		if err := e.b.CatchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+	a, err := e.stage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if e.inDoubt != nil && a.draft.Len() == 0 {
+		a, e.inDoubt = e.inDoubt, nil
+		return a, a.finish(ctx)
+	}
+	if e.o.Fingerprint != "" && e.o.Fingerprint != a.report.Fingerprint {
+		return nil, ErrPlanChanged
+	}
+	if err := a.review(); err != nil || e.o.DryRun {
+		return a, err
+	}
+	partial, err := a.commit(ctx)
+	e.partial = e.partial || partial
+	if errors.Is(err, cluster.ErrInDoubt) {
+		e.inDoubt = a
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a, a.finish(ctx)
+}
+
+// stage plans on the current state, and turns the plan into a draft.
+func (e *execution) stage(ctx context.Context) (*application, error) {
+	s := e.b.State()
+	plan, err := e.planner(s)
+	if err != nil {
+		return nil, err
+	}
+	a := &application{b: e.b, o: e.o, before: s, draft: e.b.NewDraft(s, e.o.User)}
+	return a, a.stage(ctx, plan)
+}
+
+func (e *execution) mayRepeat(err error) bool {
+	if e.partial && e.o.Fingerprint != "" {
+		return false // the rest is another plan
+	}
+	// A node that is still applying a large change cannot catch up at once.
+	busy := e.inDoubt != nil && errors.Is(err, meta.ErrTimeout) && !errors.Is(err, meta.ErrNoLeader)
+	return busy || errors.Is(err, cluster.ErrOutdated) || errors.Is(err, cluster.ErrInDoubt)
+}
+
+// explain adds to an error what has become of the cluster.
+func (e *execution) explain(err error) error {
+	_, busy := errors.AsType[*cluster.BusyError](err)
+	if busy {
+		err = fmt.Errorf("the prune would delete what is in use: %w. Empty it first, or force the prune", err)
+	}
+	switch {
+	case e.partial || (e.inDoubt != nil && e.inDoubt.report.Stepwise != ""):
+		return &UnfinishedError{err, "some steps may have been taken; they stay, and applying again does the rest"}
+	case e.inDoubt != nil:
+		return &UnfinishedError{err, "the change was made either whole or not at all; applying again settles that"}
+	case busy, errors.Is(err, ErrPlanChanged), errors.Is(err, cluster.ErrOutdated):
+		return fmt.Errorf("%w (nothing was changed)", err)
+	}
+	return err
+}
+
+// UnfinishedError is an error of Execute after which the cluster may have changed.
+type UnfinishedError struct {
+	Err  error
+	Left string // what is left, and what to do
+}
+
+func (e *UnfinishedError) Error() string { return fmt.Sprintf("%v (%s)", e.Err, e.Left) }
+
+// Unwrap returns Err.
+func (e *UnfinishedError) Unwrap() error { return e.Err }
+
+// application is one attempt of an execution.
 type application struct {
 	b      *cluster.Broker
 	o      ApplyOptions
-	total  int
 	before *meta.State
-
-	mu     sync.Mutex // guards what follows
-	done   int
+	draft  *cluster.Draft
 	report *Report
 }
 
 func (a *application) wanted(action Action) bool { return action != Delete || a.o.Prune }
 
-func (a *application) run(ctx context.Context, plan Plan) error {
-	a.before = a.b.State()
-	for _, kinds := range phases {
-		if err := a.phase(ctx, plan, kinds, false); err != nil {
+// onlyIdle reports whether the prune must not delete messages or consumers.
+func (a *application) onlyIdle() bool { return a.o.Terms.Owner != "" && !a.o.Force }
+
+// review makes the checks that need the whole draft.
+func (a *application) review() error {
+	if a.o.Terms.refusesConflicts() && len(a.report.Conflicts) > 0 && !a.o.DryRun {
+		return refuseConflicts(a.report.Conflicts)
+	}
+	// This comes before the commit's own check, which would pause the queues that are in use.
+	if a.onlyIdle() && !a.o.Compare {
+		if err := a.draft.CheckIdle(); err != nil {
 			return err
 		}
 	}
-	if !a.o.Prune {
+	if a.o.Review == nil {
 		return nil
 	}
-	for _, kinds := range slices.Backward(phases) {
-		if err := a.phase(ctx, plan, kinds, true); err != nil {
-			return err
-		}
+	return a.o.Review(a.report, a.before, a.draft.State())
+}
+
+func (a *application) commit(ctx context.Context) (partial bool, err error) {
+	o := cluster.CommitOptions{Strict: a.strict(), OnlyIdle: a.onlyIdle()}
+	err = a.b.Undo().Guards().Around(ctx, func(ctx context.Context) (err error) {
+		partial, err = a.draft.Commit(ctx, o)
+		return err
+	}, a.report.Plan.settingsChanges(a.before, a.o.Prune)...)
+	return partial, err
+}
+
+// strict reports whether the commit fails if a client declares one of the new objects first. Otherwise
+// that is allowed, so that an import also ends while applications declare the same objects.
+func (a *application) strict() bool { return a.o.Fingerprint != "" || a.o.Terms.refusesConflicts() }
+
+// finish completes a plan that is committed, and checks the result.
+func (a *application) finish(ctx context.Context) error {
+	if !a.strict() {
+		a.findLateConflicts(ctx)
+	}
+	if err := errors.Join(a.draft.Finish(ctx), a.reviewLinks(ctx)); err != nil {
+		return &UnfinishedError{err, "all else was applied"}
 	}
 	return nil
-}
-
-// phase executes the steps of the given kinds concurrently.
-func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deletions bool) error {
-	group, running := errgroup.WithContext(ctx)
-	// Workers take one step after the other, because a goroutine for each would grow a new stack.
-	steps, workers := make(chan *Step), 0
-	dismiss := sync.OnceFunc(func() { close(steps) })
-	defer dismiss()
-	work := func() error {
-		for step := range steps {
-			if err := a.step(running, step); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	for i := range plan {
-		step := &plan[i]
-		if !slices.Contains(kinds, a.phaseOf(step)) || (step.Action == Delete) != deletions {
-			continue
-		}
-		if a.o.DryRun || step.Action == Unchanged || step.Action == Conflict {
-			a.finish(step, step.Action)
-			continue
-		}
-		if running.Err() != nil {
-			break
-		}
-		if workers++; workers <= inFlight {
-			group.Go(func() error { return contain.Call(contain.Admin, work) })
-		}
-		select {
-		case steps <- step:
-		case <-running.Done():
-		}
-	}
-	dismiss()
-	if err := group.Wait(); err != nil {
-		c := a.report.Counts
-		return fmt.Errorf("%w (%d created, %d updated, %d deleted before that; what was done stays, and applying again does the rest)",
-			err, c.Create, c.Update, c.Delete)
-	}
-	return context.Cause(ctx)
-}
-
-func (a *application) finish(step *Step, as Action) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	*a.report.Counts.of(as)++
-	if as == Conflict {
-		a.report.Conflicts = append(a.report.Conflicts, *step)
-	}
-	a.done++
-	if a.o.Progress != nil {
-		a.o.Progress(a.done, a.total)
-	}
-}
-
-func (a *application) step(ctx context.Context, step *Step) error {
-	var err error
-	if step.Action == Delete {
-		err = a.delete(ctx, step.item)
-	} else {
-		err = a.put(ctx, step)
-	}
-	var amqp *wire.Error
-	if step.Action == Create && errors.As(err, &amqp) && (amqp.Code == wire.PreconditionFailed || amqp.Code == wire.ResourceLocked) {
-		// A client has meanwhile declared it differently.
-		found := *step
-		found.Changes = []FieldChange{{Field: amqp.Text}}
-		a.finish(&found, Conflict)
-		return nil
-	}
-	if err != nil {
-		where := ""
-		if p := step.Position().String(); p != "" {
-			where = p + ": "
-		}
-		return fmt.Errorf("%s%s: %w", where, step, err)
-	}
-	a.finish(step, step.Action)
-	return nil
-}
-
-func (a *application) put(ctx context.Context, step *Step) (err error) {
-	switch i := step.item.(type) {
-	case *vhost:
-		_, err = a.b.Admin().PutVHost(ctx, i.VHost)
-	case *user:
-		err = a.putUser(ctx, step, i)
-	case *permission:
-		_, err = a.b.Admin().SetPermission(ctx, i.Permission)
-	case *topicPermission:
-		_, err = a.b.Admin().SetTopicPermission(ctx, i.TopicPermission)
-	case *parameter:
-		err = a.putParameter(ctx, i)
-	case *policy:
-		_, err = a.b.Admin().PutPolicy(ctx, i.Policy)
-	case *exchange:
-		_, err = a.b.Admin().DeclareExchange(ctx, i.VHost, *i.spec())
-	case *queue:
-		spec := *i.spec()
-		spec.Tolerant = true
-		spec.Unchecked = cluster.Restores(ctx) || a.b.Admin().ToolsLikeRabbitMQ()
-		if a.o.Spread {
-			spec.Turn = 1 + int(i.index)
-		}
-		_, _, err = a.b.Admin().DeclareQueue(ctx, i.VHost, spec)
-	case *binding:
-		_, err = a.b.Admin().Bind(ctx, i.Binding)
-	}
-	return err
-}
-
-// putUser writes only what changes, because rewriting a hash invalidates cached logins.
-func (a *application) putUser(ctx context.Context, step *Step, u *user) error {
-	changes := func(field string) bool {
-		return step.Action == Create || slices.ContainsFunc(step.Changes, func(c FieldChange) bool { return c.Field == field })
-	}
-	if changes(secretField) {
-		if _, err := a.b.Admin().PutUser(ctx, u.Name, u.secret(), u.Tags); err != nil {
-			return err
-		}
-	} else if changes("tags") {
-		if err := a.b.Admin().SetUserTags(ctx, u.Name, u.Tags); err != nil {
-			return err
-		}
-	}
-	if changes(limitsField) && (step.Action != Create || len(u.limits) > 0) {
-		return a.b.Admin().SetUserLimits(ctx, u.Name, u.limits)
-	}
-	return nil
-}
-
-// delete ignores an item that is already gone.
-func (a *application) delete(ctx context.Context, i item) (err error) {
-	switch i := i.(type) {
-	case *vhost:
-		err = a.b.Admin().DeleteVHost(ctx, i.Name)
-	case *user:
-		err = a.b.Admin().DeleteUser(ctx, i.Name)
-	case *permission:
-		err = a.b.Admin().ClearPermission(ctx, i.User, i.VHost)
-	case *topicPermission:
-		err = a.b.Admin().ClearTopicPermission(ctx, i.User, i.VHost, i.Exchange)
-	case *parameter:
-		err = a.b.Admin().DeleteParameter(ctx, i.VHost, i.Component, i.Name)
-	case *policy:
-		err = a.b.Admin().DeletePolicy(ctx, i.VHost, i.Name, i.Operator)
-	case *exchange:
-		err = a.b.Admin().DeleteExchange(ctx, i.VHost, i.Name, false)
-	case *queue:
-		_, err = a.b.Admin().DeleteQueue(ctx, i.VHost, i.Name, false, false)
-	case *binding:
-		_, err = a.b.Admin().Unbind(ctx, i.Binding)
-	}
-	for _, gone := range []error{meta.ErrNoVHost, meta.ErrNoUser, meta.ErrNoPolicy, meta.ErrNoParameter, meta.ErrNoExchange, meta.ErrNoQueue} {
-		if errors.Is(err, gone) {
-			return nil
-		}
-	}
-	return err
-}
-
-const administrator = "administrator"
-
-// check refuses plans that would leave the cluster without what it needs.
-func (a *application) check(plan Plan) error {
-	var wrong problems
-	administrators := make(map[string]bool)
-	for u := range a.b.State().Users() {
-		if slices.Contains(u.Tags, administrator) {
-			administrators[u.Name] = true
-		}
-	}
-	had := len(administrators) > 0
-	for i := range plan {
-		step := &plan[i]
-		if !a.wanted(step.Action) {
-			continue
-		}
-		if u, ok := step.item.(*user); ok {
-			if step.Action != Delete && slices.Contains(u.Tags, administrator) {
-				administrators[u.Name] = true
-			} else {
-				delete(administrators, u.Name)
-			}
-		}
-		if step.Action == Delete {
-			a.checkDeletion(step, &wrong)
-		}
-	}
-	if had && len(administrators) == 0 {
-		none := &Problem{Field: string(Users), Text: "no user with the tag " + administrator + " would be left; add one to the file"}
-		if a.o.Prune {
-			wrong.add(none)
-		} else {
-			none.Text = "no user with the tag " + administrator + " is left; on the node itself brokerctl needs none"
-			a.report.Warnings = append(a.report.Warnings, none)
-		}
-	}
-	return wrong.err()
-}
-
-func (a *application) checkDeletion(step *Step, wrong *problems) {
-	p := &Problem{Field: string(step.Kind), Value: quote(step.Name)}
-	switch i := step.item.(type) {
-	case *vhost:
-		if v := a.b.State().VHost(i.Name); v != nil && v.Protected {
-			p.Text = "the vhost is protected from deletion; add it to the file, or take the protection away first"
-		}
-	case *user:
-		if i.Name == a.o.Actor {
-			p.Text = "would delete the user who makes the change; add it to the file, or let somebody else apply it"
-		}
-	}
-	if n := step.neededBy; n != nil {
-		p.Position = n.where().position()
-		p.Text = fmt.Sprintf("would be deleted, but %s needs it; add it to %s", n.path(), step.Kind)
-	}
-	if p.Text != "" {
-		wrong.add(p)
-	}
 }

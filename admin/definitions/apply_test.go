@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/block"
+	engine "github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -62,10 +64,9 @@ func TestPlan(t *testing.T) {
 	if err != nil || r.Counts.Create != 5 || !r.DryRun || b.State() != before {
 		t.Errorf("dry run: %+v, %v", r, err)
 	}
-	var done []int
-	r, err = apply(t, b, shopFile, ApplyOptions{Progress: func(n, total int) { done = append(done, n*100+total) }})
-	if err != nil || r.Counts != (Counts{Create: 5, Unchanged: 1}) || !slices.Equal(done, []int{106, 206, 306, 406, 506, 606}) {
-		t.Errorf("applied: %+v, %v, progress %v", r, err, done)
+	r, err = apply(t, b, shopFile, ApplyOptions{})
+	if err != nil || r.Counts != (Counts{Create: 5, Unchanged: 1}) {
+		t.Errorf("applied: %+v, %v", r, err)
 	}
 	const other = `{
 "vhosts": [{"name": "/"}, {"name": "shop"}],
@@ -178,26 +179,84 @@ func TestLimitComesLast(t *testing.T) {
 	wantNoDiff(t, b, mustParse(t, []byte(file), "f.json"))
 }
 
-// TestInterrupted: an import that is cut off can be repeated.
+// TestInterrupted: an import that is cut off changes nothing, and can be repeated.
 func TestInterrupted(t *testing.T) {
 	b := startBroker(t)
 	d := mustParse(t, big(300, 0), "big")
-	plan, err := Diff(b.State(), d)
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(t.Context())
-	r, err := Apply(ctx, b, plan, ApplyOptions{Progress: func(n, _ int) {
-		if n == 2 {
-			cancel()
-		}
-	}})
-	cancel()
-	if err == nil {
-		t.Fatalf("not interrupted: %+v", r.Counts)
+	defer cancel()
+	interrupt := func(*Report, *meta.State, *meta.State) error {
+		cancel()
+		return nil
+	}
+	r, err := Execute(ctx, b, func(s *meta.State) (Plan, error) { return Diff(s, d) }, ApplyOptions{Review: interrupt})
+	if err == nil || b.State().NumQueues() > 0 {
+		t.Fatalf("not interrupted: %+v, %v", r.Counts, err)
 	}
 	mustApply(t, b, d, ApplyOptions{})
 	wantNoDiff(t, b, d)
+}
+
+// TestChangedBeforeTheCommit lets somebody else change an object between the plan and its commit.
+func TestChangedBeforeTheCommit(t *testing.T) {
+	t.Parallel()
+	const file = `{"queues": [{"name": "q", "vhost": "/", "durable": true}, {"name": "r", "vhost": "/", "durable": true}]}`
+	for _, c := range []struct {
+		name      string
+		terms     Terms
+		confirmed bool
+		want      string
+		queues    int
+	}{
+		{name: "an import", want: "1 conflicts", queues: 2},
+		{name: "a confirmed plan", confirmed: true, want: ErrPlanChanged.Error(), queues: 1},
+		{name: "an owner", terms: Terms{Owner: "team"}, want: "nothing was applied", queues: 1},
+	} {
+		b := startBroker(t)
+		d := mustParse(t, []byte(file), "f.json").Under(c.terms)
+		planner := func(s *meta.State) (Plan, error) { return Diff(s, d) }
+		o := ApplyOptions{Terms: c.terms}
+		if c.confirmed {
+			r, err := Execute(t.Context(), b, planner, ApplyOptions{Compare: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			o.Fingerprint = r.Fingerprint
+		}
+		o.Review = func(*Report, *meta.State, *meta.State) error {
+			_, _, err := b.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: "q", Durable: true, AutoDelete: true})
+			return err
+		}
+		r, err := Execute(t.Context(), b, planner, o)
+		if got := fmt.Sprint(len(r.Conflicts), " conflicts, ", err); !strings.Contains(got, c.want) || b.State().NumQueues() != c.queues {
+			t.Errorf("%s: got %s and %d queues, want %q and %d", c.name, got, b.State().NumQueues(), c.want, c.queues)
+		}
+	}
+}
+
+// TestMessageBeforeTheCommit fills a queue after an owner's prune has found it empty.
+func TestMessageBeforeTheCommit(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	o := ApplyOptions{Terms: Terms{Owner: "team"}, Prune: true}
+	mustApply(t, b, mustParse(t, []byte(`{"queues": [{"name": "q", "vhost": "/", "durable": true}]}`), "f.json").Under(o.Terms), o)
+	send := func(*Report, *meta.State, *meta.State) error {
+		p := new(engine.Publication)
+		p.Block.Append(&block.Record{Arrived: 1, Properties: []byte{0, 0}})
+		if r := engine.PublishAndWait(t.Context().Done(), b.Routes("/").Queue("q").Handle, p); r != engine.Stored {
+			return fmt.Errorf("the message is %v", r)
+		}
+		return nil
+	}
+	o.Review = send
+	d := mustParse(t, []byte(`{"queues": []}`), "f.json").Under(o.Terms)
+	_, err := Execute(t.Context(), b, func(s *meta.State) (Plan, error) { return Diff(s, d) }, o)
+	if _, busy := errors.AsType[*cluster.BusyError](err); !busy || b.State().NumQueues() != 1 {
+		t.Fatalf("got %v and %d queues", err, b.State().NumQueues())
+	}
+	if err := send(nil, nil, nil); err != nil {
+		t.Errorf("the queue stays paused: %v", err)
+	}
 }
 
 func TestLoad(t *testing.T) {

@@ -17,14 +17,20 @@ func (p Plan) Changes(s *meta.State, prune bool) (list []*preview.Change) {
 	}
 	for _, step := range p {
 		deletes := step.Action == Delete
-		if step.Action == Unchanged || step.Action == Conflict || (deletes && !prune) {
+		if step.Action == Unchanged || step.Action == Conflict || step.onlyOwner() || (deletes && !prune) {
 			continue
 		}
 		topology := func() *preview.Topology {
-			if deletes {
+			switch {
+			case deletes:
 				return &in(step.VHost).Deletes
+			case step.altered != nil:
+				return &in(step.VHost).Alters
 			}
 			return &in(step.VHost).Creates
+		}
+		if step.altered != nil {
+			step.item = itemOf(step.altered)
 		}
 		switch i := step.item.(type) {
 		case *vhost:
@@ -53,7 +59,7 @@ func (p Plan) Changes(s *meta.State, prune bool) (list []*preview.Change) {
 			t.Exchanges = append(t.Exchanges, &i.Exchange)
 		case *queue:
 			t, q := topology(), i.Queue
-			if !deletes && !i.typed && q.Durable && !q.AutoDelete {
+			if step.Action == Create && !i.typed && q.Durable && !q.AutoDelete {
 				q.Type = defaultTypes[q.VHost]
 			}
 			t.Queues = append(t.Queues, &q)

@@ -25,6 +25,7 @@ type Definitions struct {
 	restores  bool   // see cluster.Restore
 	cluster   string // original name
 	allFields bool   // see WriteAllFields
+	terms     Terms  // see Under
 
 	defaultVHost string // see cluster.Broker.DefaultVHost
 }
@@ -43,13 +44,21 @@ var kinds = []Kind{VHosts, Users, Permissions, TopicPermissions, Parameters, Glo
 
 // In moves the definitions of one vhost to another. It fails for those of a whole cluster.
 func (d *Definitions) In(vhost string) (*Definitions, error) {
-	if !d.detached && d.VHost == "" {
+	if !d.detached && d.VHost == "" && !d.listsNothing() {
 		return nil, fmt.Errorf("these are definitions of a whole cluster; they cannot go into the vhost %s alone: import them without a vhost, "+
 			"or export that vhost by itself", quote(vhost))
 	}
 	next := d.moved(vhost)
 	next.VHost, next.detached = vhost, false
 	return next, nil
+}
+
+// listsNothing reports whether d has sections of a vhost, and all are empty. That is what remains of
+// a file from which the last object was removed.
+func (d *Definitions) listsNothing() bool {
+	return len(d.sections) > 0 && len(d.routes) == 0 && len(d.refused) == 0 && !slices.ContainsFunc(kinds, func(k Kind) bool {
+		return len(d.items[k]) > 0 || (d.sections[k] && slices.Contains(ofCluster, k))
+	})
 }
 
 // moved returns a copy of d in which everything names another vhost.

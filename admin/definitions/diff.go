@@ -8,7 +8,7 @@ import (
 )
 
 // Diff returns a step for each definition, and a deletion for each other object in the sections
-// that d has. Each plain-text password is hashed for comparison, which takes about 20 ms.
+// that d has; see also [Terms]. Each plain-text password is hashed for comparison, which takes about 20 ms.
 //
 // The error is an [Errors]: dangling references, too many queues, or [Definitions.Detached].
 func Diff(s *meta.State, d *Definitions) (Plan, error) {
@@ -24,10 +24,19 @@ func Diff(s *meta.State, d *Definitions) (Plan, error) {
 	for _, k := range kinds {
 		plan = slices.Grow(plan, len(d.items[k]))
 		for _, i := range d.items[k] {
-			if !lacksLogExchange(s, i) {
-				plan = append(plan, compare(s, have[k][i.id()], i))
+			if lacksLogExchange(s, i) {
+				continue
 			}
+			plan = append(plan, compare(s, have[k][i.id()], i))
+			step := &plan[len(plan)-1]
+			if step.Action == Conflict && d.terms.Alter {
+				alter(s, step)
+			}
+			d.assign(step)
 		}
+	}
+	if d.terms.AddOnly {
+		return plan, nil
 	}
 	return append(plan, deletions(s, d, c)...), nil
 }
@@ -61,6 +70,7 @@ func newStep(i item) Step {
 func compare(s *meta.State, have, want item) Step {
 	want = inherit(s, have, want)
 	step := newStep(want)
+	step.have = have
 	if have == nil {
 		step.Action = Create
 		if p, ok := want.(*parameter); ok && p.isLimits() && p.fields()[0].Value == "{}" {
@@ -154,13 +164,11 @@ func deletions(s *meta.State, d *Definitions, c *checker) (plan Plan) {
 	have := collect(s, d.VHost, false)
 	have.OmitStaticShovels(s) // an export lacks them, so their absence says nothing
 	going := map[Kind]map[string]bool{VHosts: {}, Users: {}, Exchanges: {}, Queues: {}}
-	made := madeByBroker(s, d, func(i item) bool { return d.sections[i.kind()] && c.want[i.kind()][i.id()] == nil })
+	leftOut := func(i item) bool { return d.prunes(s, i) && c.want[i.kind()][i.id()] == nil }
+	made := madeByBroker(s, d, leftOut)
 	for _, k := range kinds {
-		if !d.sections[k] {
-			continue
-		}
 		for _, i := range have.items[k] {
-			if c.want[k][i.id()] != nil || going[VHosts][i.in()] || gone(i, going) || kept(i, d) || made.has(i) {
+			if !leftOut(i) || going[VHosts][i.in()] || gone(i, going) || made.has(i) {
 				continue
 			}
 			if g := going[k]; g != nil {
@@ -169,6 +177,9 @@ func deletions(s *meta.State, d *Definitions, c *checker) (plan Plan) {
 			step := newStep(i)
 			step.Action = Delete
 			step.neededBy = c.needed[k][i.id()]
+			if owner := meta.ManagedBy(entityOf(i)); owner != d.terms.Owner {
+				step.Why = "it belongs to " + quote(owner)
+			}
 			plan = append(plan, step)
 		}
 	}
@@ -193,8 +204,16 @@ func gone(i item, going map[Kind]map[string]bool) bool {
 	return false
 }
 
-// kept protects operator policies from a file without parameters, the section that lists them.
-func kept(i item, d *Definitions) bool {
-	p, ok := i.(*policy)
-	return ok && p.Operator && !d.sections[Parameters]
+// prunes reports whether d deletes an object of s that it leaves out.
+func (d *Definitions) prunes(s *meta.State, i item) bool {
+	switch p, _ := i.(*policy); {
+	case i.kind() == VHosts && d.VHost != "":
+		return false
+	case d.terms.Owner != "":
+		stored := s.Namesake(entityOf(i))
+		return stored != nil && meta.ManagedBy(stored) == d.terms.Owner
+	case p != nil && p.Operator && !d.sections[Parameters]: // that section lists them
+		return false
+	}
+	return d.sections[i.kind()]
 }

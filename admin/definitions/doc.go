@@ -5,16 +5,16 @@
 //
 // [Export] builds [Definitions] from the cluster's metadata, and [Parse] builds them from a file.
 // [Definitions.AppendJSON] writes them. [Diff] compares them with the metadata and returns a
-// [Plan], which lists what to create, update and delete. [Apply] executes a plan; an import is an
-// Apply that skips the deletions. [Load] parses and imports a file or a directory.
+// [Plan], which lists what to create, update and delete. [Execute] stages a plan in a
+// cluster.Draft, and commits that as one change; an import skips the deletions. [Load] parses and
+// imports a file or a directory.
 //
 // Parse and Diff make every check that the broker would make, so a file with a mistake changes
 // nothing. Each reported problem names the file, line, column, field and value, and says what is
-// allowed. [ParseValid] and [Fit] skip invalid entries instead. Apply is not atomic: if it fails,
-// the completed steps remain, and applying the file again does the rest.
+// allowed. [ParseValid] and [Fit] skip invalid entries instead.
 //
-// As in RabbitMQ, an existing queue or exchange is never modified. If it differs from the file, the
-// plan reports a conflict. AMQP field tables map to JSON by RabbitMQ's rules: an integer is a long,
+// As in RabbitMQ, an existing queue or exchange that differs from the file is a conflict, and stays as
+// it is. [Terms] can alter its arguments instead, and give the objects an owner. AMQP field tables map to JSON by RabbitMQ's rules: an integer is a long,
 // a number with a decimal point or an exponent is a double, and null is void. An export warns about
 // values that JSON cannot represent, such as NaN or invalid UTF-8.
 //
@@ -24,6 +24,6 @@
 //
 // A [Target] translates an export into what a RabbitMQ takes, and says what becomes of the rest.
 //
-// Only Apply starts goroutines, and it waits for them. Definitions and plans are immutable and safe
+// Only Execute starts goroutines, and it waits for them. Definitions and plans are immutable and safe
 // for concurrent use.
 package definitions

@@ -1,16 +1,15 @@
 package definitions
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
-
-// links is the last phase. A shovel or an upstream starts at once, and would otherwise declare the
-// file's queues with other arguments, or publish before their bindings exist.
-const links Kind = "links"
 
 // restriction keeps an exported shovel or upstream from gaining the rights of the administrator who
 // imports it. Its fields stand beside the value, where RabbitMQ ignores them.
@@ -60,23 +59,65 @@ func (p Plan) CheckLinks(ctx context.Context, b *cluster.Broker) (valid Plan, wr
 	return valid, wrong
 }
 
-// putParameter sets a parameter, and warns if it is a link that does not start.
-func (a *application) putParameter(ctx context.Context, i *parameter) error {
-	if i.disabled {
-		ctx = cluster.HoldBack(ctx)
-	} else if i.author != "" {
-		ctx = cluster.WithAuthor(ctx, meta.Author{Name: i.author})
+// authored returns the context in which the parameter i is set. A user who is no administrator cannot
+// name another author.
+func (a *application) authored(ctx context.Context, i *parameter) context.Context {
+	switch {
+	case i.disabled:
+		return cluster.HoldBack(ctx)
+	case i.author != "" && a.o.User == nil:
+		return cluster.WithAuthor(ctx, meta.Author{Name: i.author})
 	}
-	_, err := a.b.Admin().PutParameter(ctx, i.Parameter)
-	why := ""
-	if _, invalid := errors.AsType[*cluster.ArgumentError](err); invalid && (a.o.KeepInvalidLinks || i.author != "") {
-		why = err.Error() + "; "
-		_, err = a.b.Admin().PutParameter(cluster.HoldBack(ctx), i.Parameter)
-	}
-	if disabled := a.b.Authors().DisabledWarning(&i.Parameter); err == nil && disabled != "" {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.report.Warnings = append(a.report.Warnings, &Problem{Position: i.where().position(), Field: i.path(), Text: why + disabled})
+	return ctx
+}
+
+// keepsInvalid reports whether the link i is stored disabled if err refuses it.
+func (a *application) keepsInvalid(i *parameter, err error) bool {
+	_, invalid := errors.AsType[*cluster.ArgumentError](err)
+	return invalid && (a.o.KeepInvalidLinks || (i.author != "" && a.o.User == nil))
+}
+
+// putParameter stages a parameter.
+func (a *application) putParameter(ctx context.Context, step *Step, i *parameter) error {
+	p := i.Parameter
+	p.ManagedBy = step.owner
+	_, err := a.draft.PutParameter(a.authored(ctx, i), p)
+	if a.keepsInvalid(i, err) {
+		_, err = a.draft.PutParameter(cluster.HoldBack(ctx), p)
 	}
 	return err
+}
+
+// reviewLinks checks the links of a committed plan again, and warns of those that do not start. Their
+// checks see only the running cluster, and the plan may have created their authors, or a route by which
+// one feeds itself.
+func (a *application) reviewLinks(ctx context.Context) (refused error) {
+	authors := a.b.Authors()
+	for n := range a.report.Plan {
+		step := &a.report.Plan[n]
+		i, ok := step.item.(*parameter)
+		if !ok || !step.sets("value") || !authors.Authored(i.Component) {
+			continue
+		}
+		stored := a.b.State().Parameter(i.VHost, i.Component, i.Name)
+		if stored == nil || !bytes.Equal(stored.Value, i.Value) {
+			continue // somebody else has changed it since
+		}
+		checked, as, why := *stored, a.authored(ctx, i), ""
+		if err := authors.Authorize(as, &checked); err != nil {
+			as, why = cluster.HoldBack(ctx), err.Error()+"; "
+			if !a.keepsInvalid(i, err) {
+				refused = cmp.Or(refused, step.failed(fmt.Errorf("%w; it is stored disabled", err)))
+			}
+		}
+		if checked.Enabled() != stored.Enabled() {
+			if _, err := a.b.Admin().PutParameter(as, *stored); err != nil {
+				return step.failed(err)
+			}
+		}
+		if disabled := authors.DisabledWarning(stored); disabled != "" {
+			a.report.Warnings = append(a.report.Warnings, &Problem{Position: i.where().position(), Field: i.path(), Text: why + disabled})
+		}
+	}
+	return refused
 }

@@ -48,12 +48,10 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 		return nil, errDetached(path)
 	}
 	d.Warnings = append(d.Warnings, unreadYAML(path, files)...)
-	plan, err := Diff(b.State(), d)
-	if err != nil {
-		return nil, err
-	}
+	planner := func(s *meta.State) (Plan, error) { return Diff(s, d.Under(Terms{AddOnly: true})) }
 	// A file with which an earlier release has started must not stop this one.
-	report, err := Apply(cluster.WithAuthor(ctx, meta.Author{Administrator: true}), b, plan, ApplyOptions{KeepInvalidLinks: true})
+	o := ApplyOptions{KeepInvalidLinks: true, SkipRefused: true}
+	report, err := Execute(cluster.WithAuthor(ctx, meta.Author{Administrator: true}), b, planner, o)
 	if err != nil {
 		return nil, err
 	}
@@ -84,22 +82,11 @@ func Declared(ctx context.Context, path string) (func(meta.Entity) bool, error) 
 		return nil, err
 	}
 	named := index(d)
+	for _, k := range []Kind{Users, Permissions, TopicPermissions} {
+		delete(named, k)
+	}
 	return func(entity meta.Entity) bool {
-		var i item
-		switch e := entity.(type) {
-		case *meta.VHost:
-			i = &vhost{VHost: *e}
-		case *meta.Policy:
-			i = &policy{Policy: *e}
-		case *meta.Parameter:
-			i = &parameter{Parameter: *e}
-		case *meta.Exchange:
-			i = &exchange{Exchange: *e}
-		case *meta.Queue:
-			i = &queue{Queue: *e}
-		case *meta.Binding:
-			i = &binding{Binding: *e}
-		}
+		i := itemOf(entity)
 		return i != nil && named[i.kind()][i.id()] != nil
 	}, nil
 }

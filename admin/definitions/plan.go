@@ -18,7 +18,7 @@ const (
 	Update    Action = "update"
 	Delete    Action = "delete"    // only with ApplyOptions.Prune
 	Unchanged Action = "unchanged" // the object already matches
-	Conflict  Action = "conflict"  // a queue or exchange differs, and is left unchanged
+	Conflict  Action = "conflict"  // the object differs or has another owner, and is left unchanged
 )
 
 // FieldChange is a field that differs. Values are JSON; those of secrets are empty.
@@ -35,8 +35,13 @@ type Step struct {
 	VHost   string        `json:"vhost,omitempty"`
 	Name    string        `json:"name"` // for display; of a binding, its ends, key and arguments
 	Changes []FieldChange `json:"changes,omitempty"`
+	// Why says what stands in the way of a conflict. Of a deletion, it names an owner who did not ask for it.
+	Why string `json:"why,omitempty"`
 
-	item item
+	item    item
+	have    item        // the object that item replaces, or nil
+	owner   string      // who gets the object; empty if that does not change
+	altered meta.Entity // the queue or exchange after an update of its arguments, or nil
 	// neededBy is a definition that refers to the object to be deleted.
 	neededBy item
 }
@@ -57,16 +62,29 @@ func (s *Step) String() string {
 	if s.VHost != "" {
 		b.WriteString(" in vhost " + s.VHost)
 	}
-	for i, c := range s.Changes {
-		b.WriteString([]string{": ", ", "}[min(i, 1)] + c.Field)
-		if c.From != "" || c.To != "" {
-			fmt.Fprintf(&b, " %s -> %s", c.From, c.To)
-		}
+	if text := s.differences(); text != "" {
+		b.WriteString(": " + text)
 	}
 	if s.Action == Conflict {
 		b.WriteString(" (left as it is)")
 	}
 	return b.String()
+}
+
+// differences returns the changes and Why in words.
+func (s *Step) differences() string {
+	parts := make([]string, len(s.Changes))
+	for i, c := range s.Changes {
+		parts[i] = c.Field
+		if c.From != "" || c.To != "" {
+			parts[i] += fmt.Sprintf(" %s -> %s", c.From, c.To)
+		}
+	}
+	text := strings.Join(parts, ", ")
+	if text != "" && s.Why != "" {
+		return text + "; " + s.Why
+	}
+	return text + s.Why
 }
 
 // Plan is an immutable list of steps in dependency order, followed by deletions in reverse.

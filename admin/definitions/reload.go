@@ -19,7 +19,7 @@ func reload(ctx context.Context, b *cluster.Broker, files []File) *Report {
 		d = Fit(s, d) // a vhost, or the other end of a binding, may have been deleted
 		var plan Plan
 		if plan, err = Diff(s, d); err == nil {
-			report, err = Apply(ctx, b, plan, ApplyOptions{})
+			report, err = Apply(ctx, b, plan, ApplyOptions{SkipRefused: true})
 		}
 		report.Warnings = append(report.Warnings, d.Skipped...)
 	}

@@ -13,12 +13,18 @@ import (
 func (p Plan) settingsChanges(s *meta.State, prune bool) (list []cluster.SettingsChange) {
 	defaults := slices.ContainsFunc(p, func(step Step) bool {
 		item, ok := step.item.(*parameter)
-		return ok && item.HoldsUndoDefaults() && step.Action != Unchanged && (prune || step.Action != Delete)
+		return ok && item.HoldsUndoDefaults() && step.Action != Unchanged && step.Action != Conflict && (prune || step.Action != Delete)
 	})
 	for _, c := range p.Changes(s, prune) {
 		change := cluster.SettingsChange{VHost: c.VHost, Merge: c.Merge, Deleted: map[string]bool{}, Defaults: defaults}
 		for _, q := range c.Deletes.Queues {
 			change.Deleted[q.Name] = true
+		}
+		for _, q := range c.Alters.Queues {
+			if change.Arguments == nil {
+				change.Arguments = map[string][]byte{}
+			}
+			change.Arguments[q.Name] = q.Arguments
 		}
 		for _, put := range c.Put {
 			change.Policies = append(change.Policies, rules.Step{After: put})

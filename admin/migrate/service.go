@@ -203,7 +203,7 @@ func (s *Service) gainAccess(ctx context.Context, p *plan, api *management, inUs
 func (s *Service) carryOut(ctx context.Context, p *plan) error {
 	apply := func(vhosts bool) error {
 		steps := slices.DeleteFunc(slices.Clone(p.steps), func(step definitions.Step) bool { return (step.Kind == definitions.VHosts) != vhosts })
-		options := definitions.ApplyOptions{Spread: true, Actor: membership.ActorOf(ctx)}
+		options := definitions.ApplyOptions{Spread: true, SkipRefused: true, Actor: membership.ActorOf(ctx)}
 		_, err := definitions.Apply(cluster.HoldBack(ctx), s.broker, steps, options)
 		return err
 	}

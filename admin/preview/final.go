@@ -128,7 +128,8 @@ func EndOfDowngrade(r meta.Release) string {
 	return fmt.Sprintf("this ends the possibility of a downgrade to %s, which cannot read the data afterwards, even if you take the change back", r)
 }
 
-func (c Cluster) downgradeWarning() string {
+// DowngradeWarning is for a change that stores something which the oldest reader does not know.
+func (c Cluster) DowngradeWarning() string {
 	if c.state.Held() {
 		return fmt.Sprintf("this is refused during upgrade hold, because it would rule out a downgrade to %s", c.state.OldestReader())
 	}

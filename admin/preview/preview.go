@@ -49,7 +49,7 @@ func (c Cluster) Effects(ctx context.Context, changes ...*Change) (*adminv1.Effe
 	})
 	out.Warnings = append(out.Warnings, warnings...)
 	if slices.ContainsFunc(changes, c.endsDowngrade) {
-		out.Warnings = append(out.Warnings, c.downgradeWarning())
+		out.Warnings = append(out.Warnings, c.DowngradeWarning())
 	}
 	if !slices.Contains(out.Warnings, ShortOfSpace) && c.mayDefeatUndo(out) {
 		out.Warnings = append(out.Warnings, ShortOfSpace)

@@ -88,6 +88,7 @@ func fileFlag(fs *pflag.FlagSet) {
 // showPlan prints the steps of a plan and, except in CSV, its totals and warnings.
 func (c *Call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 	c.warnOnce(plan.GetEffects().GetWarnings())
+	c.tellSteps(plan)
 	skipping := done && c.Bool("skip-invalid")
 	if c.Format == output.JSON || c.Format == output.YAML {
 		steps := stepColumns.Objects(plan.GetSteps())
@@ -105,6 +106,9 @@ func (c *Call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 		}
 		if len(plan.GetEffects().GetItems()) > 0 {
 			o = append(o, effectsObject(plan.GetEffects())...)
+		}
+		if plan.GetStepwise() != "" {
+			o = append(o, output.Member{Name: "stepwise", Value: plan.GetStepwise()})
 		}
 		return c.Show(o)
 	}
@@ -169,7 +173,7 @@ var definitionsImport = Verb{
 	},
 	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
 		if c.Bool("dry-run") {
-			plan, err := c.diffDefinitions(files, false)
+			plan, err := c.diffDefinitions(files)
 			if err != nil {
 				return err
 			}
@@ -192,10 +196,14 @@ func (c *Call) ImportDefinitions(name string, files ...*adminv1.DefinitionFile) 
 	return r.GetPlan(), u.explain(err)
 }
 
-func (c *Call) diffDefinitions(files []*adminv1.DefinitionFile, prune bool) (*adminv1.DefinitionPlan, error) {
-	u := uploadOf(files, false)
+func (c *Call) diffDefinitions(files []*adminv1.DefinitionFile) (*adminv1.DefinitionPlan, error) {
+	owner, err := c.owner()
+	if err != nil {
+		return nil, err
+	}
+	u := uploadOf(files, owner != "" || c.Bool("alter"))
 	r, err := c.definitions().DiffDefinitions(c.Long(), &adminv1.DiffDefinitionsRequest{Definitions: u.data, File: u.name, Files: u.files,
-		Prune: prune, Vhost: c.ChosenVHost()})
+		Prune: c.Bool("prune"), Vhost: c.ChosenVHost(), Owner: owner, Alter: c.Bool("alter")})
 	return r.GetPlan(), u.explain(err)
 }
 
@@ -208,9 +216,10 @@ var definitionsDiff = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fileFlag(fs)
 		fs.Bool("prune", false, "what is not in the file counts as a difference")
+		termsFlags(fs)
 	},
 	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
-		plan, err := c.diffDefinitions(files, c.Bool("prune"))
+		plan, err := c.diffDefinitions(files)
 		if err != nil {
 			return err
 		}
@@ -219,50 +228,6 @@ var definitionsDiff = Verb{
 		}
 		if n := plan.GetCreates() + plan.GetUpdates() + plan.GetDeletes() + plan.GetConflicts(); n > 0 {
 			return client.Problemf(ExitFailure, "the cluster and %s differ in %d objects", name, n)
-		}
-		return nil
-	}),
-}
-
-var definitionsApply = Verb{
-	Use: "apply FILE", Short: "Make the cluster match a file",
-	Long: "apply creates and updates objects to match the file, and prints its plan. --prune also deletes objects that\n" +
-		"are not in the file, including queues with their messages, and asks for confirmation. The exit code is 65 if\n" +
-		"an existing object has different properties that cannot be changed.",
-	Example: "brokerctl definitions apply definitions.json --prune --dry-run\nbrokerctl definitions apply --file definitions.json",
-	Args:    AtMost(1, "one file"),
-	Flags: func(fs *pflag.FlagSet) {
-		fileFlag(fs)
-		fs.Bool("prune", false, "delete what is not in the file")
-		fs.Bool("dry-run", false, "only print the plan")
-	},
-	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
-		prune, dry := c.Bool("prune"), c.Bool("dry-run")
-		if prune && !c.Yes && !dry {
-			plan, err := c.diffDefinitions(files, true)
-			if err != nil {
-				return err
-			}
-			if n := plan.GetDeletes(); n > 0 {
-				c.tellEffects(plan.GetEffects(), false)
-				if err := c.confirm("Applying %s deletes %d objects (--dry-run shows them). Apply it", name, n); err != nil {
-					return err
-				}
-			}
-		}
-		stop := c.working("applying " + name)
-		u := uploadOf(files, false)
-		r, err := c.definitions().ApplyDefinitions(c.Long(), &adminv1.ApplyDefinitionsRequest{Definitions: u.data, File: u.name, Files: u.files,
-			Prune: prune, DryRun: dry, Vhost: c.ChosenVHost()})
-		stop()
-		if err != nil {
-			return u.explain(err)
-		}
-		if err := c.showPlan(r.GetPlan(), !dry); err != nil {
-			return err
-		}
-		if n := r.GetPlan().GetConflicts(); n > 0 {
-			return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first to recreate them from the file", n, name)
 		}
 		return nil
 	}),
