@@ -46,7 +46,11 @@ func CheckFiles(ctx context.Context, files []File, o CheckOptions) (*Checked, er
 		return nil, err
 	}
 	if d.detached || o.VHost != "" {
-		if d, err = d.In(cmp.Or(o.VHost, "/")); err != nil {
+		moved, err := d.In(cmp.Or(o.VHost, "/"))
+		switch {
+		case err == nil:
+			d = moved
+		case len(d.Skipped) == 0: // otherwise the mistakes may be all that hides the format
 			return nil, Errors{{Text: err.Error()}}
 		}
 	}

@@ -58,6 +58,19 @@ func TestCheckNamesEachMistakeOnce(t *testing.T) {
 	}
 }
 
+func TestCheckInAVHost(t *testing.T) {
+	t.Parallel()
+	for file, want := range map[string]string{
+		"queues: [{name: q, brokerd_owner: 010}]": "<nil>",
+		"queues: [{nmae: q}]":                     "did you mean name?",
+		"queues: [{name: q, vhost: v}]":           "definitions of a whole cluster",
+	} {
+		if _, err := CheckFiles(t.Context(), filesOf(file), CheckOptions{VHost: "shop"}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", file, err, want)
+		}
+	}
+}
+
 func TestExportsPassTheCheck(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
