@@ -13,6 +13,12 @@ func Space(dir string) (free, size int64, err error) {
 		if err == unix.EINTR {
 			continue
 		}
-		return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), err
+		free, size = bytesOf(&st)
+		return free, size, err
 	}
+}
+
+func bytesOf(st *unix.Statfs_t) (free, size int64) {
+	unit := blockUnit(st)
+	return int64(st.Bavail) * unit, int64(st.Blocks) * unit
 }

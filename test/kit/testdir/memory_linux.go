@@ -18,7 +18,7 @@ func PreferMemory() {
 	}
 	var fs unix.Statfs_t
 	if dir == "" || unix.Access(dir, unix.W_OK) != nil ||
-		unix.Statfs(dir, &fs) != nil || fs.Bavail*uint64(fs.Bsize) < room {
+		unix.Statfs(dir, &fs) != nil || fs.Bavail*uint64(fs.Frsize) < room {
 		return
 	}
 	if err := os.Setenv("TMPDIR", dir); err != nil {
