@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 
@@ -18,7 +19,8 @@ func TotalMemory() (int64, error) {
 	if err != nil {
 		limit = 0
 	}
-	return memoryWithin(limit)
+	high, _ := throttlingLimit(os.DirFS("/")) // 0 after an error
+	return memoryWithin(limit, high)
 }
 
 // CurrentMemory is TotalMemory for a running node. It fails if the cgroup cannot be read, so that a
@@ -30,14 +32,20 @@ func CurrentMemory() (int64, error) {
 	if err != nil && !unlimited {
 		return 0, err
 	}
-	return memoryWithin(limit)
+	high, err := throttlingLimit(os.DirFS("/"))
+	if err != nil {
+		return 0, err
+	}
+	return memoryWithin(limit, high)
 }
 
-// memoryWithin returns the memory of the machine, or a lower limit that is not 0.
-func memoryWithin(limit uint64) (int64, error) {
+// memoryWithin returns the memory of the machine, or the lowest of the limits that are not 0.
+func memoryWithin(limits ...uint64) (int64, error) {
 	total, err := memlimit.FromSystem()
-	if limit > 0 && (err != nil || limit < total) {
-		total, err = limit, nil
+	for _, limit := range limits {
+		if limit > 0 && (err != nil || limit < total) {
+			total, err = limit, nil
+		}
 	}
 	if err != nil {
 		return 0, fmt.Errorf("memory of this machine: %w", err)
