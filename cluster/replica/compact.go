@@ -19,12 +19,14 @@ const compactEvery = time.Second
 func (g *Group) compact() {
 	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()
+	defer g.log.Reserve(0)
 	var ages logAges
 	for tried := int64(0); ; {
 		if !tasks.Await(tick.C(), g.stop) {
 			return
 		}
 		g.pauses.running() // a long snapshot counts as a pause, which costs an entry
+		g.log.Reserve(g.member.settlementBytes())
 		if g.opts.Streams {
 			g.snapshots.kept.Store(g.member.streams.retention())
 		}

@@ -93,7 +93,7 @@ func decodeState(b []byte) (*state, error) {
 			for n := d.count(); n > 0 && d.err == nil; n-- {
 				b.gone = append(b.gone, d.fixed64())
 			}
-			q.blocks.Set(b.desc.Base, b)
+			s.setBlock(q, b)
 		}
 		for n := d.count(); n > 0 && d.err == nil; n-- {
 			base := d.number()

@@ -54,8 +54,13 @@ func (s *state) check(first uint64) (err error) {
 	if s.epoch+s.number > s.index || s.membersAt > s.index {
 		return fmt.Errorf("the epoch or the configuration is ahead of entry %d", s.index)
 	}
-	for id := range s.queues {
+	records := int64(0)
+	for id, q := range s.queues {
 		err = cmp.Or(err, s.checkQueue(id, first))
+		records += q.records()
+	}
+	if err == nil && records != s.records {
+		return fmt.Errorf("the blocks have %d records, but %d are counted", records, s.records)
 	}
 	return err
 }

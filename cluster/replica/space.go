@@ -137,6 +137,14 @@ func (m *member) indexBytes() (bytes int64) {
 	return bytes
 }
 
+// settlementBytes returns how much log it takes to settle all messages, each with an entry of its own.
+func (m *member) settlementBytes() int64 {
+	const perEntry = 256
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return perEntry * m.state.records
+}
+
 // liveBytes returns the size of all blocks of quorum queues, without what the store would leave out
 // as settled.
 func (m *member) liveBytes() (bytes int64) {

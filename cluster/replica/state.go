@@ -22,7 +22,8 @@ type state struct {
 	number uint64 // sequence number of the last accepted entry in that epoch
 	time   int64  // greatest header.time accepted, in Unix milliseconds
 
-	queues map[uint64]*queueState
+	queues  map[uint64]*queueState
+	records int64 // in the blocks of all queues
 
 	// Only a group of streams uses these.
 	serial uint64    // streams ever created
@@ -72,6 +73,20 @@ func (s *state) queue(id uint64) *queueState {
 		s.queues[id] = q
 	}
 	return q
+}
+
+// setBlock adds b to q, or replaces the block with its offset.
+func (s *state) setBlock(q *queueState, b *storedBlock) {
+	if old := q.blocks.Get(b.desc.Base); old != nil {
+		s.records -= int64(old.desc.Count)
+	}
+	s.records += int64(b.desc.Count)
+	q.blocks.Set(b.desc.Base, b)
+}
+
+func (s *state) deleteBlock(q *queueState, b *storedBlock) {
+	s.records -= int64(b.desc.Count)
+	q.blocks.Delete(b.desc.Base)
 }
 
 // garbage lists unreferenced blocks in the node's store. They are deleted individually, not by
@@ -140,6 +155,7 @@ func (s *state) applyOp(index uint64, o *op, unused []garbage) []garbage {
 	if o.kind == opDrop {
 		if q := s.queues[o.queue]; q != nil {
 			delete(s.queues, o.queue)
+			s.records -= q.records()
 			unused = appendGarbage(unused, o.queue, q.inStore())
 		}
 		return unused
@@ -152,7 +168,7 @@ func (s *state) applyOp(index uint64, o *op, unused []garbage) []garbage {
 	case opPart, opShared:
 		q.parts = append(q.parts, at(o.data, 0))
 	case opPut:
-		q.blocks.Set(o.desc.Base, &storedBlock{desc: o.desc, pieces: append(q.parts, at(o.data, o.desc.Count))})
+		s.setBlock(q, &storedBlock{desc: o.desc, pieces: append(q.parts, at(o.data, o.desc.Count))})
 		q.parts = nil
 	case opJoin:
 		if !q.has(o.joined) {
@@ -163,16 +179,17 @@ func (s *state) applyOp(index uint64, o *op, unused []garbage) []garbage {
 			if j.data.size > 0 {
 				b.pieces = append(b.pieces, at(j.data, j.count))
 			} else {
-				b.pieces = append(b.pieces, q.blocks.Get(j.base).pieces...)
-				q.blocks.Delete(j.base)
+				part := q.blocks.Get(j.base)
+				b.pieces = append(b.pieces, part.pieces...)
+				s.deleteBlock(q, part)
 			}
 		}
-		q.blocks.Set(o.desc.Base, b)
+		s.setBlock(q, b)
 	case opDelete:
 		var gone []block.Desc
 		for _, d := range o.remove {
 			if b := q.blocks.Get(d.Base); b != nil && b.desc.Count == d.Count {
-				q.blocks.Delete(d.Base)
+				s.deleteBlock(q, b)
 				gone = b.inStore(gone)
 			}
 		}
@@ -201,6 +218,14 @@ func (q *queueState) setState(name uint64, value []byte) {
 	} else {
 		q.states.Set(name, string(value))
 	}
+}
+
+// records counts the records in the blocks of q.
+func (q *queueState) records() (n int64) {
+	for _, b := range q.blocks.All() {
+		n += int64(b.desc.Count)
+	}
+	return n
 }
 
 // has reports whether all blocks that a join refers to exist.

@@ -87,6 +87,15 @@ func allocating(d Disk) Disk {
 	return d
 }
 
+// belowFloor returns the variant of d that leaves only half of its floor free.
+func belowFloor(d Disk) Disk {
+	if own, ok := d.(dir); ok {
+		own.floor /= 2
+		return own
+	}
+	return d
+}
+
 // unfinished is the suffix of a file that Create has not completed.
 const unfinished = ".new"
 

@@ -7,8 +7,8 @@ import (
 )
 
 // A journal begins with a small file, and its files grow with what its logs keep. So the zeros that it
-// writes and the space that it takes stay in proportion to its use. Files never get smaller again:
-// the reserve must take the acknowledgements of a backlog that has moved on to the store.
+// writes and the space that it takes stay in proportion to its use. They get smaller again only on a
+// full disk (reserve.go).
 
 // growthShare divides the bytes in use, and gives the size of a new file.
 const growthShare = 4
@@ -41,7 +41,7 @@ func (j *Journal) FileSize() int64 {
 	return largest
 }
 
-// resize sets the size of new files from the files in use.
+// resize sets the size of new files from the files in use, and that of the reserve.
 func (w *writer) resize() {
 	size, largest := w.j.opt.sizes()
 	for _, f := range w.files {
@@ -49,6 +49,7 @@ func (w *writer) resize() {
 	}
 	size = max(size, floorPowerOfTwo(totalSize(w.files)/growthShare))
 	w.newSize = min(max(size, w.newSize), largest)
+	w.reserveSize = max(w.newSize, min(w.j.opt.sizeFor(w.j.owed.Load()), largest))
 }
 
 func totalSize(files []*file) (bytes int64) {

@@ -77,6 +77,7 @@ type Journal struct {
 	run   uint64
 	loss  Loss
 	wake  chan struct{} // capacity 1
+	owes  chan struct{} // capacity 1: owed asks for a larger reserve
 	calls chan func(*writer)
 	stop  chan struct{}
 	ended chan struct{} // closed by the writer, after err was set
@@ -94,6 +95,7 @@ type Journal struct {
 	left    sync.Once
 	begun   atomic.Int64 // bytes of the files put into use, including those found by Open
 	reserve atomic.Int32 // free files that are held back; see KeepReserve
+	owed    atomic.Int64 // sum of Log.owed
 }
 
 // stuckTime is how long a write may take before the disk counts as hung.
@@ -139,7 +141,7 @@ func Open(opt Options) (*Journal, error) {
 		return nil, fmt.Errorf("journal: %w", err)
 	}
 	j := &Journal{opt: opt, wake: make(chan struct{}, 1), stop: make(chan struct{}), ended: make(chan struct{}), leaving: make(chan struct{}),
-		calls: make(chan func(*writer)), logs: map[uint64]*Log{}}
+		owes: make(chan struct{}, 1), calls: make(chan func(*writer)), logs: map[uint64]*Log{}}
 	v, err := readWitness(&opt)
 	if err != nil {
 		return nil, fmt.Errorf("journal: %w", err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 
 	"github.com/hashicorp/raft"
@@ -17,6 +18,7 @@ import (
 type Log struct {
 	j     *Journal
 	group uint64
+	owed  atomic.Int64 // see Reserve
 
 	mu sync.RWMutex
 	// places[i] locates the entry with index first+i.

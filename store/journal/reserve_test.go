@@ -72,3 +72,64 @@ func TestCommitsDoNotWaitForRemovals(t *testing.T) {
 		}
 	})
 }
+
+func TestReserveCoversWhatLogsOwe(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := disktest.New()
+		var full atomic.Bool
+		d.FailCreate = func() error {
+			if full.Load() {
+				return syscall.ENOSPC
+			}
+			return nil
+		}
+		j := openWithReserve(t, growing(d, 4<<10, 256<<10))
+		defer time.AfterFunc(time.Minute, j.StopWaiting).Stop()
+		l := j.Log(1)
+		fill(t, l, 1, 1)
+		l.Reserve(60 << 10)
+		j.Log(2).Reserve(60 << 10)
+		if sizes, sum := fileSizes(d); sum > 140<<10 {
+			t.Errorf("the files are %v, want one reserve of 128 KiB", sizes)
+		}
+		full.Store(true)
+		for next := uint64(2); l.Bytes() < 120<<10; next++ {
+			fill(t, l, next, 1)
+		}
+	})
+}
+
+// narrowDisk has room only for files of up to some size.
+type narrowDisk struct {
+	journal.Disk
+	most atomic.Int64
+}
+
+func (d *narrowDisk) Create(name string, head []byte, size int64) (journal.File, error) {
+	if size > d.most.Load() {
+		return nil, syscall.ENOSPC
+	}
+	return d.Disk.Create(name, head, size)
+}
+
+func TestSmallFilesPrecedeTheReserve(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := &narrowDisk{Disk: disktest.New()}
+		d.most.Store(32 << 10)
+		j := openWithReserve(t, growing(d, 4<<10, 32<<10))
+		defer time.AfterFunc(time.Minute, j.StopWaiting).Stop()
+		l, began := j.Log(1), time.Now()
+		for next := uint64(1); l.Bytes() < 400<<10; next++ {
+			fill(t, l, next, 1)
+			synctest.Wait()
+			if l.Bytes() > 200<<10 {
+				d.most.Store(4 << 10)
+			}
+		}
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the writes have waited for %v", waited)
+		}
+	})
+}

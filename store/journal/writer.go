@@ -22,8 +22,8 @@ type writer struct {
 	free  []*file   // smallest first
 	made  chan made // delivers the file that is being created; nil if there is none
 	began time.Time // when the last file was started
-	// newSize is the size of the next file to be created; see resize.
-	newSize int64
+	// newSize is the size of the next file to be created, and reserveSize that of the reserve; see resize.
+	newSize, reserveSize int64
 	// trimmed belongs to the last call of discard, or is nil.
 	trimmed removal
 	// createAt is when prepare may try again to create the reserve.
@@ -84,6 +84,10 @@ func (w *writer) run() {
 			w.dropRetired()
 		case m := <-w.reserving():
 			w.addReserve(m)
+			w.prepare() // the logs may owe more by now
+		case <-j.owes:
+			w.resize()
+			w.prepare()
 		case f := <-j.calls:
 			f(w)
 		case <-j.stop: // nothing more is submitted
@@ -374,7 +378,7 @@ func (w *writer) next(size int64) (*file, error) {
 			}
 		}
 		if w.made == nil {
-			w.create(max(w.newSize, w.j.opt.sizeFor(size)))
+			w.createOn(w.j.opt.Disk, max(w.newSize, w.j.opt.sizeFor(size)))
 		}
 		m := <-w.made
 		w.made = nil
@@ -394,6 +398,10 @@ func (w *writer) next(size int64) (*file, error) {
 				w.j.trouble.Store(nil)
 				return f, nil
 			}
+		}
+		if f := w.createSmall(size, m.err); f != nil {
+			w.j.trouble.Store(nil)
+			return f, nil
 		}
 		if time.Since(told) > 10*time.Second {
 			told = time.Now()
@@ -438,12 +446,12 @@ func (w *writer) roomAhead() int64 {
 // for it. It also replaces the reserve, and removes surplus free files.
 func (w *writer) prepare() {
 	w.dropOutgrownReserve()
-	due := w.roomAhead() < w.newSize/2
+	due, size := w.roomAhead() < w.newSize/2, w.newSize
 	if w.lacksReserve() {
-		due = time.Now().After(w.createAt)
+		due, size = time.Now().After(w.createAt), w.reserveSize
 	}
 	if due && w.made == nil && w.failed == nil {
-		w.create(w.newSize)
+		w.createOn(w.j.opt.Disk, size)
 	}
 	w.trim(busyFree)
 }
@@ -488,12 +496,12 @@ func (w *writer) remove(f *file) {
 // file system's metadata.
 const largeWrite = 24 << 10
 
-// create creates a file in the background.
-func (w *writer) create(size int64) {
+// createOn creates a file in the background.
+func (w *writer) createOn(disk Disk, size int64) {
 	w.made = make(chan made, 1)
 	w.names++
 	id, result := w.names, w.made
-	disk, head, forReserve := w.j.opt.Disk, w.j.opt.header(w.id, size), w.lacksReserve()
+	head, forReserve := w.j.opt.header(w.id, size), w.lacksReserve() && size >= w.reserveSize
 	mayStayUnused := forReserve || (w.j.opt.Quiet && len(w.files) == 0 && size == w.j.opt.FileSize)
 	if w.usual >= largeWrite || (w.j.opt.Unfilled && w.usual > 0) || mayStayUnused {
 		disk = allocating(disk)
