@@ -214,10 +214,13 @@ func (s *Store) beforeMap(name string, length int64) {
 // afterMap notes a new map, and returns when Badger's first writes to it cannot fault (mend.go).
 // Badger maps a log either in Open, or while the committer waits for its transaction.
 func (s *Store) afterMap(m *mapping) {
-	touch := func(n int64) { s.awaitPages(func() error { return m.touch(0, n) }) }
+	touch := func(n int64) { s.awaitPages(n, func() error { return m.touch(0, n) }) }
 	switch ext, length := filepath.Ext(m.name), int64(len(m.data)); {
 	case ext == ".sst" && fileID(m.name) > s.lastOldTable:
 		touch(length)
+		if s.opt.onTouch != nil {
+			s.opt.onTouch()
+		}
 		if calledBy(compactionFunc) {
 			s.gate.mapped(m.name)
 		}
@@ -228,7 +231,7 @@ func (s *Store) afterMap(m *mapping) {
 	case ext == ".vlog" && length == 2*s.opt.ValueFile:
 		s.maps.values.Store(m) // a crash leaves a file of this length too, but Open maps a new one last
 		// The keys are touched again, because the change of file may have waited for the disk.
-		s.awaitPages(func() error { return errors.Join(m.touch(0, logHeaderLen+maxEntryHeader), s.keyLog.touch()) })
+		s.awaitPages(0, func() error { return errors.Join(m.touch(0, logHeaderLen+maxEntryHeader), s.keyLog.touch()) })
 	case filepath.Base(m.name) == filepath.Base(s.discardName()):
 		s.maps.discards.Store(m)
 	}

@@ -94,13 +94,55 @@ func TestFileSystemsFill(t *testing.T) {
 	}
 }
 
+// TestFileSystemsThatCopyOnWrite leaves just enough room for a table's pages to be touched. If the store let
+// Badger go on, a write-back would make it need them again, and the process would end with SIGBUS.
+func TestFileSystemsThatCopyOnWrite(t *testing.T) {
+	disk := testdisk.NewOf(t, "btrfs", fileSystems["btrfs"]).Path
+	var armed, full atomic.Bool
+	var hog atomic.Pointer[string]
+	onMap := func(name string) {
+		if moments["flush"].moment(name) && armed.CompareAndSwap(true, false) {
+			gap := filepath.Join(disk, "gap")
+			err := os.WriteFile(gap, make([]byte, 3<<20), 0o600)
+			name := fillUp(t, disk)
+			if err := errors.Join(err, os.Remove(gap), syncDisk(disk)); err != nil {
+				t.Log(err) // it may report the writes that had no room
+			}
+			full.Store(true)
+			hog.Store(&name)
+		}
+	}
+	onTouch := func() {
+		if full.CompareAndSwap(true, false) {
+			_ = syncDisk(disk)
+			must(t, os.Mkdir(filepath.Join(disk, "rest"), 0o750))
+			fillUp(t, filepath.Join(disk, "rest"))
+		}
+	}
+	s := openAt(t, Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, MemTable: 512 << 10,
+		tick: 10 * time.Millisecond, onMap: onMap, onTouch: onTouch})
+	armed.Store(true)
+	written := writeAndFlush(s, 16, func(string) {})
+	testwait.Until(t, "the table does not wait for room", func() bool { return hog.Load() != nil && errors.Is(s.Trouble(), ErrNoSpace) })
+	time.Sleep(20 * roomPause) // for the store's further attempts
+	full.Store(false)
+	must(t, os.Remove(*hog.Load()))
+	awaitRoom(t, disk, 34<<20)
+	checkGoesOn(t, s, <-written)
+}
+
+func syncDisk(disk string) error {
+	root, err := os.Open(disk)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Syncfs(int(root.Fd())), root.Close())
+}
+
 // awaitRoom waits for the space of a removed file, which XFS and btrfs free later.
 func awaitRoom(t *testing.T, disk string, bytes int64) {
-	root, err := os.Open(disk)
-	must(t, err)
-	defer root.Close()
 	testwait.Until(t, "the space does not return", func() bool {
-		_ = unix.Syncfs(int(root.Fd())) // it may report the writes that had no room
+		_ = syncDisk(disk) // it may report the writes that had no room
 		free, _ := durable.FreeBytes(disk)
 		return free >= bytes
 	})

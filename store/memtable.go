@@ -121,7 +121,7 @@ func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
 	if values > 0 {
 		c.valueLog.prepare(values)
 	}
-	c.s.awaitPages(func() error { return errors.Join(c.valueLog.touch(), c.keyLog.touch()) })
+	c.s.awaitPages(c.valueLog.coming+c.keyLog.coming, func() error { return errors.Join(c.valueLog.touch(), c.keyLog.touch()) })
 	err := txn.CommitAt(ts, nil)
 	var keyMap, valueMap *mapping
 	if err == nil { // a failure may leave a new file without a map

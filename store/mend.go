@@ -66,9 +66,15 @@ func (l *activeLog) touch() error {
 }
 
 // awaitPages repeats touch until it succeeds. That must touch all the pages that Badger writes next,
-// in whichever file, because a page may be written back while the store waits for another.
-func (s *Store) awaitPages(touch func() error) {
-	s.retry(func() error { return s.faultError(touch()) })
+// in whichever file, because a page may be written back while the store waits for another. n is about
+// their size.
+func (s *Store) awaitPages(n int64, touch func() error) {
+	s.retry(func() error {
+		if err := touch(); err != nil {
+			return s.faultError(err)
+		}
+		return s.roomToRewrite(n)
+	})
 }
 
 // awaitNextMemtable returns when Badger can open the log of its next memtable. After a failure it
@@ -98,7 +104,10 @@ func (s *Store) touchDiscards() {
 		for used > 0 && b[used-1] == 0 {
 			used--
 		}
-		return s.faultError(m.touch(0, int64(used)+pageSize))
+		if err := m.touch(0, int64(used)+pageSize); err != nil {
+			return s.faultError(err)
+		}
+		return s.roomToRewrite(int64(used))
 	})
 }
 

@@ -91,6 +91,8 @@ type Options struct {
 	datasync func(*os.File) error
 	// onMap is called with the path of each file that Badger is about to map; only tests set it.
 	onMap func(name string)
+	// onTouch is called when the pages of a new table are writable, before Badger fills them; likewise.
+	onTouch func()
 	// onLog is called with the format of each of Badger's log lines, before its hook; likewise.
 	onLog func(format string)
 }

@@ -118,3 +118,14 @@ func allocate(f *os.File, from, to int64) error {
 		}
 	}
 }
+
+// copiesOnWrite reports whether dir is on a file system that never changes a page in its place.
+func copiesOnWrite(dir string) bool {
+	const zfsMagic = 0x2fc12fc1
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil {
+		return false
+	}
+	kind := uint32(fs.Type)
+	return kind == unix.BTRFS_SUPER_MAGIC || kind == unix.BCACHEFS_SUPER_MAGIC || kind == zfsMagic
+}

@@ -22,6 +22,8 @@ const truncatesMapped = false
 // allocate is only known on Linux.
 func allocate(*os.File, int64, int64) error { return nil }
 
+func copiesOnWrite(string) bool { return false }
+
 const prefills = false
 
 func dropReadAhead(*os.File, int64) {}

@@ -27,7 +27,8 @@ import (
 // gate (gate.go).
 //
 // Allocation is no guarantee. Some file systems have none, and one that copies on write needs new
-// space whenever a page changes. There the touch of each page (mend.go) finds the disk full.
+// space whenever a page changes. There the touch of each page (mend.go) finds the disk full, and
+// roomToRewrite covers the time from the touch to Badger's write.
 
 const (
 	// maxFolio is the largest unit of the page cache. A write through a memory map needs disk space
@@ -67,6 +68,20 @@ func allocateFile(name string, n int64) error {
 		return spaceError(err)
 	}
 	return errors.Join(spaceError(allocate(f, 0, n)), f.Close())
+}
+
+// roomToRewrite returns an error unless n bytes of touched pages could get new space. A file system
+// that copies on write needs that if it writes them back before Badger has changed them, and a full
+// one hurries to do so.
+func (s *Store) roomToRewrite(n int64) error {
+	if !s.copiesOnWrite {
+		return nil
+	}
+	free, needed := s.FreeBytes(), n+s.opt.MinFree/8
+	if free < needed {
+		return fmt.Errorf("%w: %d bytes free, %d needed where changed pages are copied", ErrNoSpace, free, needed)
+	}
+	return nil
 }
 
 // spaceError makes the error of a full file system an ErrNoSpace.

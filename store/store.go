@@ -80,6 +80,8 @@ type Store struct {
 	gate      gate
 	unwatch   func() // ends watchMaps
 	maps      mappings
+	// copiesOnWrite says that the file system gives a page new space whenever it changes.
+	copiesOnWrite bool
 	// lastOldTable is the highest number of a table at the start. Badger counts on from there.
 	lastOldTable uint64
 	keyLog       *activeLog // the committer's, for the hooks; nil until Badger is open
@@ -152,6 +154,7 @@ func (s *Store) open() (err error) {
 	} else if free < s.opt.MinFree/4 {
 		return fmt.Errorf("%w: %d bytes free, %d needed", ErrNoSpace, free, s.opt.MinFree/4)
 	}
+	s.copiesOnWrite = copiesOnWrite(s.opt.Dir)
 	if s.lock, err = lockDir(s.opt.Dir); err != nil {
 		return err
 	}
