@@ -31,8 +31,16 @@ func (f *flow) count(actual int) {
 	f.actual = max(min(actual, f.inFlight), 0)
 	if n := f.actual &^ (minRation - 1); n != f.counted {
 		f.rations.count(int64(f.counted), int64(n))
+		f.rations.disk.count(int64(n - f.counted))
 		f.counted = n
 	}
+}
+
+// idle reports whether next to nothing is in flight.
+func (f *flow) idle() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.counted == 0
 }
 
 // bound returns the current limit. mu is held.

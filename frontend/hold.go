@@ -21,10 +21,10 @@ const (
 	parcelOverhead = 256
 )
 
-// publishBuffer keeps a connection's messages while a quota or a full queue holds them back. They
-// pass the quotas in one line, and then wait in a lane if their queue blocks publishers. A
-// connection gets a publishBuffer when it first meets either, and a goroutine runs only while
-// something waits.
+// publishBuffer keeps a connection's messages while a quota, a full queue or a nearly full disk holds
+// them back. They pass the quotas and the disks in one line, and then wait in a lane if their queue
+// blocks publishers. A connection gets a publishBuffer when it first meets any of these, and a
+// goroutine runs only while something waits.
 type publishBuffer struct {
 	c      *Conn
 	weight atomic.Int64  // bytes of memory in line and lanes; changed under mu
@@ -107,12 +107,13 @@ func (p *Publisher) SliceFull() bool {
 }
 
 // newParcel returns a parcel for the messages since the last push, or nil if nothing can hold them
-// back.
-func (p *Publisher) newParcel() *parcel {
+// back. Its blocks will have about size bytes.
+func (p *Publisher) newParcel(size int) *parcel {
 	if p.gathered == 0 && len(p.pending) == 0 {
 		return nil
 	}
-	if h := p.c.publishBuffer.Load(); p.slice.Messages == 0 && !p.blockable && (h == nil || h.weight.Load() == 0) {
+	unlimited := p.slice.Messages == 0 && !p.blockable && (size == 0 || p.c.srv.rations.disk.ample(size))
+	if h := p.c.publishBuffer.Load(); unlimited && (h == nil || h.weight.Load() == 0) {
 		return nil
 	}
 	k := &parcel{from: p, weight: parcelOverhead}
@@ -215,6 +216,9 @@ func (h *publishBuffer) advance() (w quota.Wait) {
 		h.client.Link = h.c.names == &localNames
 		w = h.client.Admit(h.c.Access.Quotas(), &k.Load, func() bool { return k.worker || h.c.holds(0, 1) })
 	}
+	if w.Over == nil {
+		w = h.pass(k)
+	}
 	h.mu.Lock()
 	if h.wait = w; w.Blocked {
 		h.signal()
@@ -232,12 +236,6 @@ func (h *publishBuffer) advance() (w quota.Wait) {
 	}
 	h.tell(byQuota, "")
 	h.line[0], h.line = nil, h.line[1:]
-	for _, b := range k.blocks {
-		if !h.enterLane(b) {
-			k.weight += b.weight
-			h.send(b)
-		}
-	}
 	h.account(k.from, -k.weight)
 	if k.batch != nil {
 		k.batch.Done()

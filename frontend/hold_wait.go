@@ -220,7 +220,7 @@ func (p *Publisher) admitCommit() error {
 	}
 	full := p.forwarded
 	p.forwarded = nil
-	k := p.newParcel()
+	k := p.newParcel(0)
 	if k == nil {
 		return nil
 	}

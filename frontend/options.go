@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"fmt"
-	"math"
 	"net/netip"
 	"time"
 
@@ -100,8 +99,9 @@ type Options struct {
 	// InflightBytes bounds a connection's published bytes that queues have not accepted yet.
 	// Default: 16 MiB.
 	InflightBytes int
-	// NodeInflightBytes lowers the share of Budget for such bytes of all connections. Default: no bound.
-	NodeInflightBytes int64
+	// DiskShare returns how many such bytes of all connections the disks have room for, or 0 for any
+	// number. It must be cheap, and may be nil.
+	DiskShare func() int64
 	// PublisherShare is the percentage of CPU time that publishers without confirms may spend
 	// together on queues whose consumers lag. It applies only while readers saturate all
 	// processors. 100 means no limit. Default: 5.
@@ -136,7 +136,6 @@ func (o Options) withDefaults() (*Options, error) {
 	setDefault(&o.MaxMessageSize, 128<<20)
 	setDefault(&o.OutboxBytes, 1<<20)
 	setDefault(&o.InflightBytes, 16<<20)
-	setDefault(&o.NodeInflightBytes, math.MaxInt64)
 	setDefault(&o.PublisherShare, 5)
 	setDefault(&o.UserFrom, transport.UserFromCN)
 	switch {

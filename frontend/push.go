@@ -82,7 +82,7 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	}
 	var held *parcel
 	if tx == nil { // see admitCommit
-		held = p.newParcel()
+		held = p.newParcel(p.bytes)
 	}
 	for i := range p.pending {
 		b := &p.pending[i]

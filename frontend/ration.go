@@ -37,7 +37,7 @@ const rationedMessage = flightCopies * transport.SmallInput
 // rations divides a node's memory for bytes in flight. It is safe for concurrent use.
 type rations struct {
 	budget *budget.Budget
-	most   int64 // Options.NodeInflightBytes
+	disk   diskRoom
 	// affordable is how many bytes in flight fit into the spare memory, or 0 if that is not known.
 	affordable atomic.Int64
 	// rivals counts the connections that have bytes in flight or wait for memory. One that does
@@ -58,7 +58,7 @@ func (s *Server) SetSpare(bytes int64) {
 
 // share returns how many bytes all connections may have in flight before they get rations.
 func (r *rations) share() int64 {
-	share := min(r.budget.Share(budget.InFlight), r.most)
+	share := r.budget.Share(budget.InFlight)
 	if affordable := r.affordable.Load(); affordable > 0 {
 		return min(share, affordable)
 	}

@@ -89,7 +89,7 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}), stopped: make(chan struct{}),
 		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), strangers: make(map[*stranger]struct{}),
 		listeners: transport.Listeners{TCP: opts.TCP, Machine: opts.Machine, SpareDescriptors: opts.SpareDescriptors, Log: log}}
-	s.rations.budget, s.rations.most = opts.Budget, opts.NodeInflightBytes
+	s.rations.budget, s.rations.disk.share = opts.Budget, opts.DiskShare
 	s.shaken.L = &s.mu
 	s.aside.Size = 3 * opts.MaxHandshakes
 	s.roomGates.calls.Size = maxRoomCalls
@@ -274,6 +274,7 @@ func (s *Server) BlockedMildly(reason string) { s.setAlarms(reason, "") }
 func (s *Server) Unblocked() { s.setAlarms("", "") }
 
 func (s *Server) setAlarms(reason, severe string) {
+	defer s.rations.disk.wake() // Options.DiskShare changes with the alarms
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	setAlarm(&s.severe, severe)

@@ -95,6 +95,12 @@ func (p *Publisher) Commit(done func(error)) {
 		done(err)
 		return
 	}
+	release, err := p.claimCommit()
+	if err != nil {
+		done(err)
+		return
+	}
+	defer release()
 	reserved := p.txReserved
 	p.txReserved, p.txSpare = 0, 0
 	p.c.committing.Add(1)

@@ -24,6 +24,7 @@ const (
 // watchResources raises and ends the alarms until the node stops.
 func (n *Node) watchResources() {
 	n.watch.Go(n.watchSpace)
+	n.watch.Go(n.keepBallast)
 	n.watch.Go(n.tidyUp)
 	n.watch.Go(n.followMemory)
 	tick := clock.NewTicker(watchInterval)

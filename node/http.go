@@ -72,7 +72,7 @@ func wantsRoom(err error) bool {
 }
 
 // notReady says why the node does not serve clients as it should, "" if it does. A shortage of
-// memory or disk is no reason: consumers must be able to connect in order to end it.
+// memory or disk is no reason while consumers can end it: they must be able to connect.
 func (n *Node) notReady() string {
 	switch n.phase.Load() {
 	case phaseStarting:
@@ -88,6 +88,9 @@ func (n *Node) notReady() string {
 	}
 	if n.server.Refusing() {
 		return "new connections are refused: the node is being drained, or was told to"
+	}
+	if err := cmp.Or(n.store.Full(), n.broker.Leaders().Replicas().Full()); err != nil {
+		return "the disk is too full for acknowledgements, purges and deletions: " + err.Error()
 	}
 	for _, err := range []error{n.store.Trouble(), n.broker.Leaders().Replicas().Trouble()} {
 		if err != nil && !wantsRoom(err) {

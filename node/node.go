@@ -295,7 +295,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	o := serverOptions(cfg)
 	o.Budget, o.Outages = n.input, n.broker.Cluster()
 	o.Clock = n.broker.Cluster().Clock()
-	o.NodeInflightBytes = min(n.volume.InFlight(), replicas.Volume.InFlight())
+	o.DiskShare = n.broker.Cluster().DiskShare
 	o.Rules = n.clientRules
 	o.Rabbit43, o.LikeRabbitMQ = n.broker.Rabbit43, n.broker.LikeRabbitMQ
 	o.CountsPartners = n.broker.Admin().ToolsLikeRabbitMQ

@@ -2,6 +2,8 @@ package node
 
 import (
 	"cmp"
+	"errors"
+	"math/bits"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/upgrade"
@@ -17,6 +19,11 @@ const (
 	maxMoveMargin = 512 << 20
 	// fillRate is about the most bytes that a node writes in a millisecond.
 	fillRate = 1 << 20
+	// unboundedRoom is more bytes than publishers can have in flight.
+	unboundedRoom = 1 << 40
+	// ballastPatience is how long the disk must be full before the node releases its ballast. A program
+	// that fills a disk mostly gives up then, and would otherwise take the ballast too.
+	ballastPatience = 2 * time.Second
 )
 
 // volumeOf returns the size of the file system that has, or will have, a folder of the data directory.
@@ -56,10 +63,32 @@ func (n *Node) diskLimit() int64 {
 // alarm and the floor, where writes are refused.
 func tightBelow(alarm, floor int64) int64 { return floor + min(max(alarm-floor, 0)/2, maxMoveMargin) }
 
-// watchSpace tells the cluster whether this node's disk is tight, until the node stops. It looks more
-// often near that limit, because a move writes as fast as the disk can. So do publishers, and the
-// alarm must not wait for its next regular check then.
+// floor returns the free space below which neither the store nor the journal takes messages.
+func (n *Node) floor() int64 {
+	if n.hasJournal() {
+		return max(n.store.Floor(), n.volume.Floor())
+	}
+	return n.store.Floor()
+}
+
+func (n *Node) hasJournal() bool { return n.broker.Leaders().Replicas().Floor() > 0 }
+
+// roomToTell returns the argument of SetDiskRoom for so many bytes. It keeps three binary digits, so
+// that the other nodes seldom need news.
+func roomToTell(room int64) int64 {
+	if room >= unboundedRoom {
+		return 0
+	}
+	room = max(room, 1)
+	unit := int64(1) << max(bits.Len64(uint64(room))-3, 0)
+	return room / unit * unit
+}
+
+// watchSpace tells the cluster how much room this node's disk has for publishers, and whether it is
+// tight, until the node stops. It looks more often near that limit, because a move writes as fast as
+// the disk can. So do publishers, and the alarm must not wait for its next regular check then.
 func (n *Node) watchSpace() {
+	told := int64(0)
 	for tight, wasLow := false, false; ; {
 		free, alarm := n.store.FreeBytes(), n.diskLimit()
 		low := free < alarm
@@ -67,6 +96,10 @@ func (n *Node) watchSpace() {
 			tasks.Signal(n.checkNow)
 		}
 		wasLow = low
+		if room := roomToTell(free - tightBelow(alarm, n.floor())); room != told {
+			told = room
+			n.broker.Cluster().SetDiskRoom(room)
+		}
 		limit := tightBelow(alarm, max(n.store.Floor(), n.broker.Leaders().Replicas().Floor()))
 		if short(tight, free-limit, limit) != tight {
 			if tight = !tight; tight {
@@ -78,6 +111,38 @@ func (n *Node) watchSpace() {
 		}
 		pause := time.Duration(min(max((free-limit)/fillRate, 20), 1000)) * time.Millisecond
 		if !tasks.SleepUnless(n.stopWatch, min(pause, clock.UntilTick(time.Second))) {
+			return
+		}
+	}
+}
+
+// keepBallast holds the node's ballast while the disk has room, and releases it when another program
+// has taken the room for acknowledgements, purges and deletions. Taking it never raises the disk alarm.
+func (n *Node) keepBallast() {
+	if m := n.cfg.Machine; m.Simulator != nil || m.Disposable {
+		return
+	}
+	b := volume.Ballast{Dir: messagesDir(n.dir.Path())}
+	defer b.Close()
+	tick := clock.NewTicker(time.Second)
+	defer tick.Stop()
+	for hadRoom := time.Now(); tasks.Await(tick.C(), n.stopWatch); {
+		free, floor := n.store.FreeBytes(), n.floor()
+		if free >= floor*3/4 { // messages stop at the floor
+			hadRoom = time.Now()
+		}
+		if b.Size() > 0 && time.Since(hadRoom) > ballastPatience {
+			n.log.Warn("the disk is full, so the node releases the space that it has kept for emptying its queues", "disk_free", free, "released", b.Size())
+			if err := b.Release(); err != nil {
+				n.log.Warn("the released space may return late", "error", err)
+			}
+		}
+		size := n.volume.Ballast(n.hasJournal())
+		keep := min(max(n.diskLimit(), floor), floor+maxMoveMargin)
+		if b.Size() >= size || short(true, free-(size-b.Size())-keep, keep) {
+			continue
+		}
+		if err := b.Grow(size); errors.Is(err, errors.ErrUnsupported) { // after other errors it tries again
 			return
 		}
 	}

@@ -335,10 +335,20 @@ func (c *committer) space() (puts int64, full error) {
 	if c.s.opt.Machine.Simulator == nil { // whose disk fills in no time, and refuses no allocation
 		c.measured = time.Now()
 	}
-	if free < c.s.opt.MinFree/4 {
-		return 0, fmt.Errorf("%w: %d bytes free, %d needed to delete anything", ErrNoSpace, free, c.s.opt.MinFree/4)
+	if err := c.s.fullAt(free); err != nil {
+		return 0, err
 	}
 	return free - c.s.Floor(), nil
+}
+
+// Full returns an error while the disk has no room even for deletions.
+func (s *Store) Full() error { return s.fullAt(s.FreeBytes()) }
+
+func (s *Store) fullAt(free int64) error {
+	if free < s.opt.MinFree/4 {
+		return fmt.Errorf("%w: %d bytes free, %d needed to delete anything", ErrNoSpace, free, s.opt.MinFree/4)
+	}
+	return nil
 }
 
 // Floor returns the free bytes below which puts are refused: Options.MinFree, or more if a

@@ -53,20 +53,49 @@ func (c *Cluster) TightDisks() []string {
 	return nil
 }
 
+// SetDiskRoom broadcasts how many more bytes of published messages this node's disk takes. A full one
+// reports 1, because 0 stands for no bound.
+func (c *Cluster) SetDiskRoom(bytes int64) {
+	n := c.nodes
+	n.mu.Lock()
+	n.room = bytes
+	n.mu.Unlock()
+	n.sendAlarms(n.reached()...)
+	n.reportAlarms()
+}
+
+// DiskShare returns how many published bytes this node may have in flight, so that those of all nodes
+// fit on the fullest disk; 0 for any number. It takes no lock.
+func (c *Cluster) DiskShare() int64 { return c.nodes.diskShare.Load() }
+
+// shareOfRoom computes DiskShare. mu is held.
+func (n *nodes) shareOfRoom() int64 {
+	least, senders := n.room, int64(1)
+	for _, o := range n.others {
+		if o.up {
+			senders++
+		}
+		if o.room > 0 && (least == 0 || o.room < least) {
+			least = o.room
+		}
+	}
+	return (least + senders - 1) / senders
+}
+
 // sendAlarms sends this node's alarms to other nodes without waiting for them.
 func (n *nodes) sendAlarms(to ...string) {
 	n.telling.Lock()
 	defer n.telling.Unlock()
 	n.mu.Lock()
-	own, mild, tight := slices.Clone(n.own), n.mild, n.tight
+	own, mild, tight, room := slices.Clone(n.own), n.mild, n.tight, n.room
 	n.mu.Unlock()
 	for _, name := range to {
-		n.cluster.links.Notify(name, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: own, Mild: mild, TightDisk: tight}})
+		n.cluster.links.Notify(name, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: own, Mild: mild, TightDisk: tight, DiskRoom: room}})
 	}
 }
 
 // reportAlarms passes the alarms of all nodes to Options.Alarmed, because a message published here
-// may be routed to any node. It also updates TightDisks.
+// may be routed to any node. It also updates TightDisks and DiskShare.
 func (n *nodes) reportAlarms() {
 	n.telling.Lock()
 	defer n.telling.Unlock()
@@ -81,6 +110,7 @@ func (n *nodes) reportAlarms() {
 			tight = append(tight, node)
 		}
 	}
+	n.diskShare.Store(n.shareOfRoom())
 	n.mu.Unlock()
 	n.tightDisks.Store(&tight)
 	if slices.Sort(all); n.cluster.opts.Alarmed != nil {

@@ -27,6 +27,7 @@ type nodes struct {
 	own   []string // alarms of this node
 	mild  bool     // see SetMildAlarm
 	tight bool     // see SetTightDisk
+	room  int64    // see SetDiskRoom
 	// inquiry is the number of this node's latest inquiry. answering counts the nodes that answered
 	// at the last reviewContact.
 	inquiry   uint64
@@ -41,6 +42,7 @@ type nodes struct {
 	// newest. It is locked before mu.
 	telling    sync.Mutex
 	tightDisks atomic.Pointer[[]string] // written under telling
+	diskShare  atomic.Int64             // written under telling; see DiskShare
 }
 
 // other is another node of the cluster.
@@ -64,6 +66,7 @@ type other struct {
 	alarms    []string
 	mild      bool
 	tight     bool
+	room      int64
 	reaches   []string   // the bidirectional peers that it last reported
 	unfit     *Unfitness // why it has closed its link, if it has said so
 	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link
@@ -156,6 +159,7 @@ func (c *Cluster) Linked(node string, up bool) {
 		o.advance, o.stuck, o.unfit, o.excuse = o.since, false, nil, 0
 		if !up {
 			o.alarms, o.tight, o.applied, o.unsettled, o.reaches, o.answer = nil, false, 0, 0, nil, 0
+			o.room = 0
 			o.since = o.since.Add(o.grace())
 		}
 		n.reviewContact()
@@ -238,6 +242,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 			if o := n.others[node]; o != nil {
 				news = !slices.Equal(o.alarms, short)
 				o.alarms, o.mild, o.tight = short, notice.GetAlarms().GetMild(), notice.GetAlarms().GetTightDisk()
+				o.room = notice.GetAlarms().GetDiskRoom()
 			}
 			return false
 		})

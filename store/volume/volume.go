@@ -3,11 +3,7 @@
 // messages.
 package volume
 
-import (
-	"math"
-
-	"github.com/brokerd/brokerd/internal/durable"
-)
+import "github.com/brokerd/brokerd/internal/durable"
 
 // Size is the capacity of a file system in bytes. Zero stands for an unknown one, which counts as large.
 type Size int64
@@ -48,11 +44,15 @@ func (s Size) ValueFile() int64 { return max(s.Scale(32*mib), 16*mib) }
 // JournalFiles returns the size of the journal's first file, and the size that its files may reach.
 func (s Size) JournalFiles() (first, largest int64) { return mib, s.Scale(64 * mib) }
 
-// InFlight returns how many published bytes may be on their way to the disk. The disk alarm cannot
-// stop those, so they must fit into the space that it leaves.
-func (s Size) InFlight() int64 {
-	if !s.Small() {
-		return math.MaxInt64
+// Ballast returns how many bytes a node keeps in its [Ballast]. Half of Floor lets the store delete,
+// and has room for snapshots and the metadata. A journal needs the other half to go on.
+func (s Size) Ballast(journal bool) int64 {
+	n := s.Floor()
+	if !journal {
+		n /= 2
 	}
-	return s.Scale(16 * mib)
+	if s.Small() {
+		return min(n, int64(s)/8)
+	}
+	return n
 }

@@ -8,12 +8,14 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/syserr"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -173,6 +175,16 @@ func (g *Groups) Trouble() error {
 	}
 	if j := g.written.Load(); j != nil && !g.onlyRecords() {
 		return cmp.Or(j.Trouble(), g.stuck())
+	}
+	return nil
+}
+
+// Full returns an error while the journal waits for room, and with it all acknowledgements.
+func (g *Groups) Full() error {
+	if j := g.written.Load(); j != nil && !g.onlyRecords() {
+		if err := j.Trouble(); syserr.Is(err, syscall.ENOSPC, syscall.EDQUOT) {
+			return err
+		}
 	}
 	return nil
 }

@@ -18,8 +18,9 @@ func (g *Groups) journalSizes() (first, largest int64) {
 	return g.opts.Volume.JournalFiles()
 }
 
-// Floor returns the free bytes below which the journal cannot grow, or 0 if no queue depends on it.
-// Publishers must be blocked from there on, because what is left is for emptying the queues.
+// Floor returns the free bytes below which the journal cannot get a file of its usual size, or 0 if no
+// queue depends on it. Publishers must be blocked from there on, because what is left is for emptying
+// the queues.
 func (g *Groups) Floor() int64 {
 	if j := g.written.Load(); j != nil {
 		for range g.opts.Cluster.State().ReplicaGroups() {

@@ -3620,7 +3620,9 @@ type Alarms struct {
 	// The sender's disk has no room for messages that the broker moves by itself.
 	TightDisk bool `protobuf:"varint,2,opt,name=tight_disk,json=tightDisk,proto3" json:"tight_disk,omitempty"`
 	// The sender's only alarm is for memory, and leaves room for publishers of the stream protocol.
-	Mild          bool `protobuf:"varint,3,opt,name=mild,proto3" json:"mild,omitempty"`
+	Mild bool `protobuf:"varint,3,opt,name=mild,proto3" json:"mild,omitempty"`
+	// How many more bytes of published messages the sender's disk takes; 0 if that is no concern.
+	DiskRoom      int64 `protobuf:"varint,4,opt,name=disk_room,json=diskRoom,proto3" json:"disk_room,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3674,6 +3676,13 @@ func (x *Alarms) GetMild() bool {
 		return x.Mild
 	}
 	return false
+}
+
+func (x *Alarms) GetDiskRoom() int64 {
+	if x != nil {
+		return x.DiskRoom
+	}
+	return 0
 }
 
 // DirectReply is a message for a direct reply-to consumer.
@@ -4052,12 +4061,13 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x03ask\x18\n" +
 	" \x01(\x04R\x03ask\x12\x16\n" +
 	"\x06answer\x18\v \x01(\x04R\x06answer\x12\x16\n" +
-	"\x06excuse\x18\f \x01(\x04R\x06excuse\"Q\n" +
+	"\x06excuse\x18\f \x01(\x04R\x06excuse\"n\n" +
 	"\x06Alarms\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1d\n" +
 	"\n" +
 	"tight_disk\x18\x02 \x01(\bR\ttightDisk\x12\x12\n" +
-	"\x04mild\x18\x03 \x01(\bR\x04mild\"\xae\x01\n" +
+	"\x04mild\x18\x03 \x01(\bR\x04mild\x12\x1b\n" +
+	"\tdisk_room\x18\x04 \x01(\x03R\bdiskRoom\"\xae\x01\n" +
 	"\vDirectReply\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +

@@ -1,0 +1,265 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/test/kit/testdisk"
+	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// flood describes how volumes fill. Publishers go on until the disk alarm blocks them.
+type flood struct {
+	nodes      int
+	volume     int64
+	kind       string // of the queues that the publishers fill
+	publishers int
+	window     int // messages that each keeps unconfirmed
+	body       int
+	fanOut     int
+	foreign    bool // another program then takes the rest
+}
+
+func (f flood) String() string {
+	return fmt.Sprintf("%dx%dMiB/%s/%dx%dx%dKiBx%d/foreign=%t", f.nodes, f.volume/mib, f.kind, f.publishers, f.window, f.body/kib, f.fanOut, f.foreign)
+}
+
+// leaveFree has another program take all of a volume but so many bytes.
+func leaveFree(t *testing.T, volume string, leave int64) {
+	t.Helper()
+	f, err := os.CreateTemp(volume, "foreign")
+	testmust.Succeed(t, err)
+	defer f.Close()
+	free, err := durable.FreeBytes(volume)
+	testmust.Succeed(t, err)
+	if free <= leave {
+		return
+	}
+	if err := syscall.Fallocate(int(f.Fd()), 0, 0, free-leave); !errors.Is(err, syscall.ENOSPC) {
+		testmust.Succeed(t, err)
+	}
+}
+
+// holdsBallast reports whether the broker has set space aside. The file has no name.
+func (b *broker) holdsBallast() bool {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", b.proc.PID()))
+	for _, fd := range files {
+		if name, _ := os.Readlink(fd); strings.HasSuffix(name, "/ballast (deleted)") {
+			info, err := os.Stat(fd)
+			return err == nil && info.Size() > 0
+		}
+	}
+	return false
+}
+
+// backlog declares a queue with n small messages.
+func backlog(t *testing.T, b *broker, queue, kind string, n int) {
+	t.Helper()
+	_, err := b.channel().QueueDeclare(queue, true, false, false, false, amqp.Table{"x-queue-type": kind})
+	testmust.Succeed(t, err)
+	c := newConfirmer(t, b.dial(), 200)
+	for range n {
+		c.publish(queue, make([]byte, 100))
+	}
+	c.flush()
+}
+
+// publish returns when all publishers are blocked, and then ends them. It counts their nacks.
+func (f flood) publish(t *testing.T, nodes []*member) (nacks int64) {
+	body := make([]byte, f.body)
+	_, _ = rand.Read(body) // it never fails
+	var blocked, nacked atomic.Int64
+	var running sync.WaitGroup
+	var conns []*amqp.Connection
+	for i := range f.publishers {
+		conn := nodes[i%len(nodes)].dial()
+		conns = append(conns, conn)
+		c, slots := newConfirmer(t, conn, f.window), make(chan struct{}, f.window)
+		notices, closed := conn.NotifyBlocked(make(chan amqp.Blocking, 1)), make(chan struct{})
+		running.Go(func() {
+			defer close(closed)
+			for confirm := range c.confirms {
+				if !confirm.Ack {
+					nacked.Add(1)
+				}
+				<-slots
+			}
+		})
+		running.Go(func() {
+			once := sync.OnceFunc(func() { blocked.Add(1) })
+			for range notices {
+				once()
+			}
+		})
+		running.Go(func() {
+			for {
+				select {
+				case slots <- struct{}{}:
+				case <-closed:
+					return
+				}
+				if c.ch.Publish("amq.fanout", "", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body}) != nil {
+					return
+				}
+			}
+		})
+	}
+	defer running.Wait()
+	defer func() {
+		for _, conn := range conns {
+			running.Go(func() { _ = conn.CloseDeadline(time.Now()) })
+		}
+	}()
+	testwait.Within(t, 3*patience, "blocked publishers", func() bool { return blocked.Load() > int64(f.publishers/2) })
+	time.Sleep(2 * time.Second) // for what is still in flight
+	return nacked.Load()
+}
+
+// inTime fails the test unless f succeeds within patience. It is repeated after an error.
+func inTime(t *testing.T, b *broker, what string, f func(*amqp.Channel) error) {
+	t.Helper()
+	testwait.Until(t, what, func() bool {
+		conn := b.dial()
+		defer closeQuietly(conn)
+		defer time.AfterFunc(patience, func() { closeQuietly(conn) }).Stop()
+		return f(openChannel(t, conn)) == nil
+	})
+}
+
+func (f flood) run(t *testing.T) {
+	const waiting = 5000 // more than a classic queue delivers without a write
+	g := newGroup(t, f.nodes, withPatience)
+	var volumes []string
+	for _, m := range g.nodes {
+		volume := testdisk.NewOf(t, "ext4", f.volume).Path
+		t.Cleanup(m.kill) // before the volume goes
+		leaveFree(t, volume, 480*mib)
+		volumes = append(volumes, volume)
+		m.keepIn(filepath.Join(volume, "data"))
+		m.set("memory.limit", "8GiB")
+		m.set("log.level", "info")
+	}
+	g.start()
+	b := g.nodes[0].broker
+	for _, kind := range []string{"classic", "quorum"} {
+		backlog(t, b, kind, kind, waiting)
+	}
+	ch := b.channel()
+	bulk := declareMany(t, b.dial(), "bulk", f.fanOut, amqp.Table{"x-queue-type": f.kind})
+	for _, name := range bulk {
+		testmust.Succeed(t, ch.QueueBind(name, "", "amq.fanout", false, nil))
+	}
+	for _, m := range g.nodes {
+		testwait.Until(t, "the ballast", func() bool { return !f.foreign || m.holdsBallast() })
+	}
+
+	if nacks := f.publish(t, g.nodes); nacks > 0 && f.kind == "quorum" {
+		t.Errorf("%d messages were nacked", nacks)
+	}
+	for _, volume := range volumes {
+		free, _ := durable.FreeBytes(volume)
+		t.Logf("the publishers leave %d MiB", free/mib)
+		if f.foreign {
+			leaveFree(t, volume, 0)
+		}
+	}
+	takeAll(t, b.channel(), "quorum", waiting)
+	takeAll(t, b.channel(), "classic", waiting)
+	inTime(t, b, "a purge", func(ch *amqp.Channel) error {
+		_, err := ch.QueuePurge(bulk[0], false)
+		return err
+	})
+	for _, name := range bulk {
+		inTime(t, b, "a deletion", func(ch *amqp.Channel) error {
+			_, err := ch.QueueDelete(name, false, false, false)
+			return err
+		})
+	}
+	if !f.foreign {
+		backlog(t, b, "quorum", "quorum", 1)
+	}
+}
+
+// TestFilledVolumesDrain requires that consumers, purges and deletions work after each fill. With
+// THOROUGH it also draws some.
+func TestFilledVolumesDrain(t *testing.T) {
+	floods := []flood{
+		{nodes: 1, volume: 2 * gib, kind: "quorum", publishers: 30, window: 16, body: mib, fanOut: 1},
+		{nodes: 1, volume: 4 * gib, kind: "quorum", publishers: 16, window: 1, body: mib, fanOut: 20, foreign: true},
+		{nodes: 3, volume: 256 * mib, kind: "quorum", publishers: 16, window: 1, body: mib, fanOut: 20, foreign: true},
+		{nodes: 1, volume: 64 * mib, kind: "classic", publishers: 8, window: 100, body: 64 * kib, fanOut: 1},
+	}
+	if testwait.Thorough() {
+		rng := testwait.Rand(t)
+		for range 8 {
+			f := flood{nodes: 1 + 2*rng.IntN(2), volume: 64 * mib << rng.IntN(7), kind: []string{"classic", "quorum"}[rng.IntN(2)],
+				publishers: 1 + rng.IntN(30), window: 1 << rng.IntN(8), body: 16 * kib << rng.IntN(7), fanOut: 1 + rng.IntN(20)}
+			f.foreign = f.volume > 64*mib && rng.IntN(2) == 0 // the smallest ext4 has no room for a ballast
+			floods = append(floods, f)
+		}
+	}
+	for _, f := range floods {
+		t.Run(f.String(), f.run)
+	}
+}
+
+// TestWorkerOnFullDisk commits each acknowledgement by itself, on a disk from which another program
+// takes every free byte again and again. The node must admit that its classic queues are stuck.
+func TestWorkerOnFullDisk(t *testing.T) {
+	const n = 25_000
+	disk, address := smallDisk(t, "size=256m"), testnet.FreeAddress(t)
+	b := newBroker(t)
+	b.keepIn(filepath.Join(disk, "data"))
+	b.set("http.listen", address)
+	b.start()
+	backlog(t, b, "q", "quorum", n)
+	testwait.Until(t, "the reserves", func() bool { return b.holdsBallast() && b.diskUsage("replicas") > 10*mib })
+	readiness := func() int {
+		client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+		r, err := client.Get("http://" + address + "/health/ready")
+		testmust.Succeed(t, err)
+		testmust.Succeed(t, r.Body.Close())
+		return r.StatusCode
+	}
+	leaveFree(t, disk, 0)
+	testwait.Until(t, "readiness after the release", func() bool { return !b.holdsBallast() && readiness() == http.StatusOK })
+	leaveFree(t, disk, 0)
+
+	ch := b.channel()
+	testmust.Succeed(t, errors.Join(ch.Qos(1, 0, false), ch.Tx()))
+	deliveries, err := ch.Consume("q", "", false, false, false, false, nil)
+	testmust.Succeed(t, err)
+	stuck := time.AfterFunc(patience, b.kill)
+	defer stuck.Stop()
+	for i := range n {
+		d, ok := <-deliveries
+		if !ok || errors.Join(d.Ack(false), ch.TxCommit()) != nil {
+			t.Fatalf("the worker stops after %d of %d messages", i, n)
+		}
+		stuck.Reset(patience)
+		if i%1000 == 0 {
+			leaveFree(t, disk, 0)
+		}
+	}
+	testwait.Until(t, "the node is not ready", func() bool {
+		leaveFree(t, disk, 0)
+		return readiness() == http.StatusServiceUnavailable
+	})
+}
