@@ -204,14 +204,14 @@ func TestFilledVolumesDrain(t *testing.T) {
 		{nodes: 1, volume: 2 * gib, kind: "quorum", publishers: 30, window: 16, body: mib, fanOut: 1},
 		{nodes: 1, volume: 4 * gib, kind: "quorum", publishers: 16, window: 1, body: mib, fanOut: 20, foreign: true},
 		{nodes: 3, volume: 256 * mib, kind: "quorum", publishers: 16, window: 1, body: mib, fanOut: 20, foreign: true},
-		{nodes: 1, volume: 64 * mib, kind: "classic", publishers: 8, window: 100, body: 64 * kib, fanOut: 1},
+		{nodes: 1, volume: 64 * mib, kind: "classic", publishers: 8, window: 100, body: 64 * kib, fanOut: 1, foreign: true},
 	}
 	if testwait.Thorough() {
 		rng := testwait.Rand(t)
 		for range 8 {
 			f := flood{nodes: 1 + 2*rng.IntN(2), volume: 64 * mib << rng.IntN(7), kind: []string{"classic", "quorum"}[rng.IntN(2)],
 				publishers: 1 + rng.IntN(30), window: 1 << rng.IntN(8), body: 16 * kib << rng.IntN(7), fanOut: 1 + rng.IntN(20)}
-			f.foreign = f.volume > 64*mib && rng.IntN(2) == 0 // the smallest ext4 has no room for a ballast
+			f.foreign = rng.IntN(2) == 0
 			floods = append(floods, f)
 		}
 	}
