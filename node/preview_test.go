@@ -81,18 +81,69 @@ func TestPreviewFigures(t *testing.T) {
 		}
 		c.foresee(policiesFor("orders|dead", tenThen("", "dead")), "80")
 
-		// An import passes through states that neither the old nor the new definitions describe.
+		// An import is one change, so only its end counts.
 		const strict, lax = `"max-length": 10`, `"max-length": 500`
-		c.foresee(policiesFor("orders", strict, lax), "up to 90")
-		c.foresee(policiesFor("orders", strict, lax, lax, lax, lax, lax, lax), "up to 90")
+		c.foresee(policiesFor("orders", strict, lax), "0")
 		c.foresee(policiesFor("orders", lax, tenThen("", "dead")), "0")
-		c.foresee(policiesFor("orders", tenThen("", "new"))+`, "queues": [{"name": "new", "durable": true}]`, "up to 90")
+		c.foresee(policiesFor("orders", tenThen("", "new"))+`, "queues": [{"name": "new", "durable": true}]`, "0")
+
+		// Dead letters can meet a queue that has not yet learned of its higher limit.
+		c.commit(meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "narrow", Pattern: "spare", Priority: -1, Definition: []byte("{" + strict + "}")}})
+		c.foresee(`"policies": [{"name": "cap", "pattern": "orders", "definition": {`+tenThen("", "spare")+`}},
+			{"name": "narrow", "pattern": "spare", "definition": {`+lax+`}}]`, "up to 80")
 
 		// Dead letters do not return to their queue, even if the route that they took is gone.
 		c.commit(meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "p0", Pattern: "orders", Definition: []byte("{" + tenThen("", "dead") + "}")}})
 		c.settle()
 		orPanic(c.Nodes[0].Admin().DeletePolicy(t.Context(), &adminv1.DeletePolicyRequest{Vhost: "/", Name: "p0"}))
 		c.foresee(policiesFor("dead", tenThen("", "orders")), "up to 80")
+	})
+}
+
+func TestPreviewOfALimitWithItsRoute(t *testing.T) {
+	onOneNode(t, func(c *three, t *testing.T) {
+		ch := c.channel(t, 0)
+		ch.declare("orders", amqp.Table{"x-queue-type": "quorum"})
+		ch.send("", "orders", nil, make([]string, 500)...)
+		c.settle()
+		file := policiesFor("^orders$", tenThen("dlx", "")) + `, "exchanges": [{"name": "dlx", "type": "fanout"}],
+			"queues": [{"name": "dead"}], "bindings": [{"source": "dlx", "destination": "dead", "destination_type": "queue"}]`
+		r := &adminv1.ApplyDefinitionsRequest{Vhost: "/", Definitions: []byte("{" + file + "}")}
+		e := orPanic(c.Nodes[0].Admin().ApplyDefinitions(t.Context(), r)).Plan.Effects
+		if e.Discarded != 0 || e.UpTo || !strings.HasSuffix(e.Items[0].Text, "; dead-letters 490 of 500 messages") {
+			t.Errorf("the preview is %v", e)
+		}
+		if got := c.settle(); got != "dead classic 490+0; orders quorum 10+0; " {
+			t.Errorf("the queues are %s", got)
+		}
+	})
+}
+
+func TestPreviewOfSeveralSteps(t *testing.T) {
+	onOneNode(t, func(c *three, t *testing.T) {
+		c.channel(t, 0).declare("orders", nil)
+		limit := func(name, pattern string) *meta.Policy {
+			return &meta.Policy{VHost: "/", Name: name, Pattern: pattern, Definition: []byte(`{"max-length": 10}`)}
+		}
+		one, two := []*meta.Policy{limit("a", "orders")}, []*meta.Policy{limit("a", "orders"), limit("b", "orders")}
+		unbinds := preview.Topology{Bindings: []*meta.Binding{{VHost: "/", Source: "amq.direct", Destination: "orders"}}}
+		for name, row := range map[string]struct {
+			change preview.Change
+			warns  bool
+		}{
+			"one entry":                {preview.Change{Put: two, Deletes: unbinds}, false},
+			"one policy":               {preview.Change{Stepwise: true, Put: one}, false},
+			"only a deletion":          {preview.Change{Stepwise: true, Deletes: unbinds}, false},
+			"policies of other queues": {preview.Change{Stepwise: true, Put: []*meta.Policy{limit("a", "new"), limit("b", "new")}}, false},
+			"two policies":             {preview.Change{Stepwise: true, Put: two}, true},
+			"a policy and a deletion":  {preview.Change{Stepwise: true, Put: one, Deletes: unbinds}, true},
+		} {
+			row.change.VHost = "/"
+			e := orPanic(preview.Of(c.node(0).Broker(), nil).Effects(t.Context(), &row.change))
+			if got := strings.Contains(strings.Join(e.Warnings, ""), "between the steps"); got != row.warns {
+				t.Errorf("%s: the warnings are %q", name, e.Warnings)
+			}
+		}
 	})
 }
 

@@ -29,12 +29,6 @@ type content struct {
 	figures   *adminv1.Queue // may be nil
 }
 
-// stage holds the limits of a queue at one moment of a change.
-type stage struct {
-	taken steps
-	limits
-}
-
 // backlog is a queue during a change.
 type backlog struct {
 	*meta.Queue
@@ -96,49 +90,6 @@ func ofType(q *meta.Queue, kind string) *meta.Queue {
 	q = new(*q)
 	q.Type = kind
 	return q
-}
-
-// stagesOf returns all limits that can be in force for b. A conversion follows its policy with a
-// delay, so the old type meets the new policies too.
-func (c *comparison) stagesOf(b *backlog) (stages []stage) {
-	add := func(p policyStage, more steps, kind string) {
-		s := b.will
-		switch {
-		case p.set == c.before && kind == b.Type:
-			s = b.was
-		case p.set != c.after || kind != b.next.Type:
-			s = resolveQueue(ofType(b.next, kind), p.set, *cmp.Or(c.Rules, &c.rules))
-		}
-		l := limitsOf(&s.set)
-		stages = append(stages, stage{p.taken | more, l})
-		if p.partial && l.bounded() { // other policies may add the worst
-			l.disposal = disposal{}
-			stages = append(stages, stage{p.taken | more, l})
-		}
-	}
-	last := policyStage{taken: allPolicies, set: c.after}
-	policies := []policyStage{last}
-	if c.created[b.Name] == nil || len(c.Drop) > 0 { // a new queue finds all policies put
-		policies = c.policyStages(b.Name)
-	}
-	other := ""
-	for _, p := range policies {
-		add(p, 0, b.Type)
-		if kind := cluster.TypeByPolicy(p.set, b.Queue); kind != b.Type {
-			other = kind
-		}
-		if other != "" {
-			add(p, converted, other)
-		}
-	}
-	add(last, converted, b.next.Type)
-	if back := cluster.TypeByPolicy(c.after, b.next); back != b.next.Type {
-		add(last, converted|reverted, back)
-	}
-	if !slices.ContainsFunc(stages, func(s stage) bool { return s.limits != stages[0].limits }) {
-		return stages[:1]
-	}
-	return stages
 }
 
 func (c *comparison) contentOf(q *meta.Queue) content {

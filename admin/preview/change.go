@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-// Change is a change within one virtual host, which need not exist yet. Merge and Rules take effect
-// first, then Put in any order, and then Drop in any order.
+// Change is a change within one virtual host, which need not exist yet. All of it takes effect at once,
+// unless it is Stepwise.
 type Change struct {
 	VHost     string
 	Merge     *bool         // whether all matching policies will apply; nil keeps that
@@ -25,7 +25,8 @@ type Change struct {
 	Unset            []*meta.Parameter // the parameters that are deleted
 	// Removed says that the vhost itself is deleted. No other field counts then.
 	Removed bool
-	// Stepwise says that the change takes several entries of the metadata's log.
+	// Stepwise says that the change takes several entries of the metadata's log. The figures
+	// are the same, with a warning if the steps can cost more.
 	Stepwise bool
 }
 
@@ -48,13 +49,11 @@ type Moved struct {
 
 // Policies returns the policies of the vhost after the change. rules are those in force.
 func (c *Change) Policies(s *meta.State, rules policy.Rules) *policy.Set {
-	return c.compile(s, rules, slices.Concat(slices.Collect(s.PoliciesIn(c.VHost)), c.Put), c.Drop)
-}
-
-// compile compiles the policies of put that are not in drop. Of two with one name, the later wins.
-func (c *Change) compile(s *meta.State, rules policy.Rules, put, drop []*meta.Policy) *policy.Set {
-	all := byOrigin(put)
-	for _, p := range drop {
+	all := map[policy.Origin]*meta.Policy{}
+	for _, p := range slices.Concat(slices.Collect(s.PoliciesIn(c.VHost)), c.Put) {
+		all[originOf(p)] = p
+	}
+	for _, p := range c.Drop {
 		delete(all, originOf(p))
 	}
 	v := s.VHost(c.VHost)
@@ -62,7 +61,7 @@ func (c *Change) compile(s *meta.State, rules policy.Rules, put, drop []*meta.Po
 	return policy.Compile(maps.Values(all), *merge).Under(*cmp.Or(c.Rules, &rules))
 }
 
-// policySteps counts the steps that change which policies apply.
+// policySteps counts the parts of c that change which policies apply.
 func (c *Change) policySteps() int {
 	n := len(c.Put) + len(c.Drop)
 	if c.Merge != nil || c.Rules != nil {
@@ -76,12 +75,4 @@ func originOf(p *meta.Policy) policy.Origin {
 		return policy.Origin{Source: policy.OperatorPolicy, Policy: p.Name}
 	}
 	return policy.Origin{Source: policy.Policy, Policy: p.Name}
-}
-
-func byOrigin(list []*meta.Policy) map[policy.Origin]*meta.Policy {
-	all := make(map[policy.Origin]*meta.Policy, len(list))
-	for _, p := range list {
-		all[originOf(p)] = p
-	}
-	return all
 }

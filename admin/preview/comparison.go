@@ -21,7 +21,6 @@ type comparison struct {
 	rules            policy.Rules // before the change
 	before, after    *policy.Set
 	offered          *policy.Set // only the policies that are put
-	interim          func() *interim
 	created, deleted map[string]*meta.Queue
 	altered          alterations
 	reroutes         bool // bindings or alternate exchanges may change
@@ -40,7 +39,6 @@ func (c Cluster) compare(ctx context.Context, change *Change) *comparison {
 	v.before = policy.Of(c.state, v.VHost).Under(v.rules)
 	v.after = v.Policies(c.state, v.rules)
 	v.offered = policy.Compile(slices.Values(v.Put), false).Under(v.rules)
-	v.interim = sync.OnceValue(v.newInterim)
 	for _, q := range v.Creates.Queues {
 		if q.Type == "" {
 			q = new(*q)

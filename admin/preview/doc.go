@@ -4,12 +4,12 @@
 //
 // It reads the figures of queues, but no messages. So a count is exact only if it depends neither on
 // the keys, headers, sizes and past of single messages, nor on consumers, nor on timing. Otherwise it
-// is an upper bound. Timing matters because no change is atomic: each queue learns of a policy on its
-// own, and an import takes many steps. A preview therefore considers every stage that a queue can
-// pass through (stages.go), and every route that can exist meanwhile (routes.go). It then follows the
-// messages that each queue gives up (backlog.go) to their end (flow.go).
+// is an upper bound. Timing matters because each queue learns of a change on its own node
+// (stages.go). A preview follows the messages that each queue gives up (backlog.go) along their routes
+// (routes.go) to their end (flow.go).
 //
-// final.go has the steps that cannot be taken back: outright deletions, and the end of a downgrade.
+// final.go has the steps that cannot be taken back: outright deletions, and the end of a
+// downgrade. links.go has what a link deletes when it ends.
 //
 // A [Cluster] is safe for concurrent use.
 package preview

@@ -3,7 +3,6 @@ package preview
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -64,9 +63,6 @@ func (c Cluster) outright(changes []*Change) (doomed []Doomed, warnings []string
 		backlogs, warnings = append(backlogs, queues...), append(warnings, texts...)
 	}
 	backlogs = slices.DeleteFunc(backlogs, func(q *meta.Queue) bool { return removed[q.VHost] })
-	for i := range warnings {
-		warnings[i] = strings.ToValidUTF8(warnings[i], "\uFFFD")
-	}
 	return append(doomed, c.Doom(backlogs, true)...), warnings
 }
 

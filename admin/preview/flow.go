@@ -40,16 +40,13 @@ type flow struct {
 	floods  map[*reach]bool
 
 	source *source // the one that is being drained
-	router router  // for its messages
+	late   bool    // its messages come when the change is complete
 }
 
 // drain finds out what becomes of the messages that s gives up.
 func (f *flow) drain(s *source) {
 	own := s.content()
-	f.source, f.router = s, f.routes.during
-	if s.moved && own.n == f.Moved[s.Name].Messages {
-		f.router = f.routes.after
-	}
+	f.source, f.late = s, s.moved && own.n == f.Moved[s.Name].Messages
 	if s.own.n > 0 {
 		s.lost = f.send(s.backlog, s.own.under, letters{load: load{s.own.n, own.bytes}, exact: s.own.exact})
 		s.passes = slices.ContainsFunc(f.reaches(s.own.under), func(r *reach) bool { return leadsAway(r, s.Name) })
@@ -77,10 +74,18 @@ func (f *flow) stake(b *backlog) {
 	}
 }
 
+// reaches returns where a queue can send dead letters in some stages. A node has the new routes before
+// any of its queues has the new settings, so only the old settings can meet the old routes.
 func (f *flow) reaches(stages []stage) (list []*reach) {
-	for _, s := range stages {
-		if r := f.router(s.route); !slices.Contains(list, r) {
+	add := func(r *reach) {
+		if !slices.Contains(list, r) {
 			list = append(list, r)
+		}
+	}
+	for _, s := range stages {
+		add(f.routes.after(s.route))
+		if s.taken&applied == 0 && !f.late {
+			add(f.routes.before(s.route))
 		}
 	}
 	return list
@@ -141,7 +146,7 @@ func (f *flow) mayMiss(from *backlog, r *reach, kept bool) bool {
 		}
 	}
 	switch {
-	case r == f.router(route{}):
+	case r == nowhere:
 	case unrouted && f.routes.after(routeOf(&from.will.set)).OneOf:
 		f.source.blame("the dead letters of queue '%s' may leave before their route is complete", from.Name)
 	case unrouted:

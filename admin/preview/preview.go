@@ -41,13 +41,20 @@ func (c Cluster) Effects(ctx context.Context, changes ...*Change) (*adminv1.Effe
 	doomed, warnings := c.outright(changes)
 	out := collect(func(add func(*effect)) (discarded uint64) {
 		for _, change := range changes {
-			if !change.Removed {
-				discarded += c.compare(ctx, change).run(add)
+			if change.Removed {
+				continue
+			}
+			v := c.compare(ctx, change)
+			discarded += v.run(add)
+			if w := v.betweenSteps(); w != "" {
+				warnings = append(warnings, w)
 			}
 		}
 		return discarded + c.report(doomed, add)
 	})
-	out.Warnings = append(out.Warnings, warnings...)
+	for _, w := range warnings {
+		out.Warnings = append(out.Warnings, strings.ToValidUTF8(w, "\uFFFD"))
+	}
 	if slices.ContainsFunc(changes, c.endsDowngrade) {
 		out.Warnings = append(out.Warnings, c.DowngradeWarning())
 	}

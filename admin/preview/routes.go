@@ -43,43 +43,31 @@ func (r *reach) differs(s *reach) bool { return r.vague || s.vague || !maps.Equa
 // router finds the reach of routes in one period.
 type router func(route) *reach
 
-// routes has a router for each period of a change. during includes the other two.
+// nowhere is the reach of the zero route.
+var nowhere = new(reach)
+
+// routes has a router for the vhost before a change, and one for the vhost after it.
 type routes struct {
-	before, during, after router
-	result                func() *routing.VHost // after the change
+	before, after router
+	result        func() *routing.VHost // after the change
 }
 
 // newRoutes compiles the bindings only when they are first needed.
 func (c *comparison) newRoutes() routes {
-	with := func(creates, deletes Topology) func() *routing.Builder {
-		return sync.OnceValue(func() *routing.Builder { return c.build(creates, deletes) })
-	}
-	before := with(Topology{}, Topology{})
-	least, most, after := before, before, before
-	if len(c.Alters.Exchanges) > 0 {
-		least = with(c.andAltered(Topology{}), Topology{})
-		most, after = least, least
-	}
-	if !c.Creates.empty() {
-		most = with(c.andAltered(c.Creates), Topology{})
-		after = most
-	}
-	if !c.Deletes.empty() {
-		least, after = with(c.andAltered(Topology{}), c.Deletes), with(c.andAltered(c.Creates), c.Deletes)
-	}
-	only := func(set *policy.Set) func(string) []policyStage {
-		return func(string) []policyStage { return []policyStage{{set: set}} }
+	before := sync.OnceValue(func() *routing.Builder { return c.build(Topology{}, Topology{}) })
+	after := before
+	if creates := c.andAltered(c.Creates); !creates.empty() || !c.Deletes.empty() {
+		after = sync.OnceValue(func() *routing.Builder { return c.build(creates, c.Deletes) })
 	}
 	return routes{
-		before: c.newRouter(before, before, only(c.before)),
-		during: c.newRouter(least, most, c.policyStages),
-		after:  c.newRouter(after, after, only(c.after)),
+		before: c.newRouter(before, c.before),
+		after:  c.newRouter(after, c.after),
 		result: sync.OnceValue(func() *routing.VHost { return after().Commit().VHost(c.VHost) }),
 	}
 }
 
-func (c *comparison) newRouter(least, most func() *routing.Builder, stages func(name string) []policyStage) router {
-	known, everyQueue := map[route]*reach{{}: {}}, sync.OnceValue(c.queueNames)
+func (c *comparison) newRouter(topology func() *routing.Builder, policies *policy.Set) router {
+	known, everyQueue := map[route]*reach{{}: nowhere}, sync.OnceValue(c.queueNames)
 	anywhere := sync.OnceValue(func() *reach { return &reach{routing.Reach{AnyQueue: true}, everyQueue(), true} })
 	work := 0
 	return func(r route) *reach {
@@ -89,8 +77,8 @@ func (c *comparison) newRouter(least, most func() *routing.Builder, stages func(
 		if work > maxWork {
 			return anywhere()
 		}
-		f := routing.Forecast{VHost: c.VHost, Least: least(), Most: most(),
-			Alternates: func(x *routing.Exchange) ([]string, bool) { return alternates(x.Def, stages(x.Def.Name)) }}
+		f := routing.Forecast{VHost: c.VHost, Builder: topology(),
+			Alternate: func(x *routing.Exchange) *string { return resolveExchange(x.Def, policies).set.AlternateExchange }}
 		var key *string
 		if r.keyed {
 			key = &r.key
@@ -104,20 +92,6 @@ func (c *comparison) newRouter(least, most func() *routing.Builder, stages func(
 		work += len(found.Queues)
 		return found
 	}
-}
-
-// alternates implements routing.Forecast.Alternates.
-func alternates(x *meta.Exchange, stages []policyStage) (names []string, steady bool) {
-	always := true
-	for _, s := range stages {
-		switch name := resolveExchange(x, s.set).set.AlternateExchange; {
-		case name == nil:
-			always = false
-		case !slices.Contains(names, *name):
-			names = append(names, *name)
-		}
-	}
-	return names, always && len(names) == 1
 }
 
 // build compiles the vhost with some additions and deletions. It ignores the builder's errors, since

@@ -99,14 +99,14 @@ func (c *comparison) rerouted(b *backlog, was, will route) bool {
 
 // releases reports whether the change affects the dead letters that b keeps for the route r.
 func (c *comparison) releases(b *backlog, r route) bool {
-	during := c.routes.during(r)
+	after := c.routes.after(r)
 	switch {
 	case b.ever(func(l limits) bool { return !l.keeps || l.route != r }):
-	case c.reroutes && c.routes.before(r).differs(during):
-	case during.AnyQueue: // too many targets to look at for each queue
+	case c.reroutes && c.routes.before(r).differs(after):
+	case after.AnyQueue: // too many targets to look at for each queue
 		return b.content().letters.n > 0
 	default:
-		return slices.ContainsFunc(during.targets, func(name string) bool { return c.backlog(name).varies() })
+		return slices.ContainsFunc(after.targets, func(name string) bool { return c.backlog(name).varies() })
 	}
 	return true
 }

@@ -4,15 +4,13 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 )
 
-// Forecast routes a message of which at most the routing key is known, through a vhost that may be
-// changing. It is slow, and meant for previews. The caller must own both builders.
+// Forecast routes a message of which at most the routing key is known. It is slow, and meant for
+// previews. The caller must own the builder.
 type Forecast struct {
-	VHost string
-	// Least holds what exists all the time, and Most what exists at some time. They may be the same.
-	Least, Most *Builder
-	// Alternates returns the alternate exchanges that an exchange has at some time. steady means that
-	// it has the same one all the time.
-	Alternates func(*Exchange) (names []string, steady bool)
+	VHost   string
+	Builder *Builder
+	// Alternate returns the name of an exchange's alternate exchange, or nil.
+	Alternate func(*Exchange) *string
 }
 
 // Reach is where a message can go.
@@ -36,26 +34,20 @@ func (f *Forecast) Route(name string, key *string) Reach {
 		sure     bool
 	}
 	reach, seen := Reach{Queues: map[string]bool{}}, map[visit]bool{}
-	least, most := f.Least.look(f.VHost), f.Most.look(f.VHost)
+	v := f.Builder.look(f.VHost)
 	for todo := []visit{{name, true}}; len(todo) > 0; todo = todo[1:] {
 		at := todo[0]
-		x := most.Exchange(at.exchange)
+		x := v.Exchange(at.exchange)
 		if x == nil || seen[at] {
 			continue
 		}
 		seen[at] = true
-		reach.AnyQueue = reach.AnyQueue || (x == most.standard && key == nil)
+		reach.AnyQueue = reach.AnyQueue || (x == v.standard && key == nil)
 		reach.Tapped = reach.Tapped || x.tap != nil
 
-		var always matches
-		if steady := least.Exchange(at.exchange); steady != nil {
-			always = least.foresee(steady, key)
-		} else {
-			at.sure = false
-		}
-		possible, onlyQueues := most.foresee(x, key).possible, true
-		for _, d := range possible {
-			sure := at.sure && always.sure[d.Identity()]
+		m, onlyQueues := v.foresee(x, key), true
+		for _, d := range m.possible {
+			sure := at.sure && m.sure[d.Identity()]
 			switch d := d.(type) {
 			case *Queue:
 				reach.Queues[d.Def.Name] = reach.Queues[d.Def.Name] || sure
@@ -64,13 +56,12 @@ func (f *Forecast) Route(name string, key *string) Reach {
 				todo, onlyQueues = append(todo, visit{d.name, sure}), false
 			}
 		}
-		reach.OneOf = reach.OneOf || (at.sure && always.some && onlyQueues)
-		if always.some || x == most.standard {
+		reach.OneOf = reach.OneOf || (at.sure && m.some && onlyQueues)
+		if m.some || x == v.standard {
 			continue
 		}
-		alternates, steady := f.Alternates(x)
-		for _, next := range alternates {
-			todo = append(todo, visit{next, at.sure && steady && len(possible) == 0 && x.tap == nil})
+		if next := f.Alternate(x); next != nil {
+			todo = append(todo, visit{*next, at.sure && len(m.possible) == 0 && x.tap == nil})
 		}
 	}
 	return reach
