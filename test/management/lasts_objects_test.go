@@ -46,7 +46,7 @@ var (
 	likePlacement = everywhere(unchecked).but(stays, "restart")
 )
 
-const tenant = "tenant" // a vhost, and a user
+const tenant = "tenant" // a vhost, a user, and an owner
 
 var someArguments = wire.Table{}.Set("colour", wire.String("red")).Encode()
 
@@ -74,17 +74,20 @@ func parameterSpecimen(title string, f fates, value string, p meta.Parameter) sp
 }
 
 func policySpecimen(title string, operator bool) specimen {
-	p := meta.Policy{VHost: tenant, Name: "p", Operator: operator, Pattern: "^none$", ApplyTo: "queues", Priority: 3, Definition: []byte(`{"max-length":7}`)}
+	p := meta.Policy{VHost: tenant, Name: "p", Operator: operator, Pattern: "^none$", ApplyTo: "queues", Priority: 3, Definition: []byte(`{"max-length":7}`),
+		ManagedBy: tenant}
 	return proposed(title, likeRule, meta.PutPolicy{Policy: p}, func(m *meta.State) meta.Entity { return m.Policy(tenant, p.Name, operator) })
 }
 
 func exchangeSpecimen(title string, x meta.Exchange) specimen {
 	x.VHost, x.Type, x.Arguments, x.Creator = "/", "topic", someArguments, tenant
+	x.ManagedBy = tenant
 	return proposed(title, likeTopology, meta.DeclareExchange{Exchange: x}, func(m *meta.State) meta.Entity { return m.Exchange("/", x.Name) })
 }
 
 func bindingSpecimen(title string, f fates, source string, kind meta.DestinationKind, destination string) specimen {
-	b := meta.Binding{VHost: "/", Source: source, DestinationKind: kind, Destination: destination, RoutingKey: "k", Arguments: someArguments}
+	b := meta.Binding{VHost: "/", Source: source, DestinationKind: kind, Destination: destination, RoutingKey: "k", Arguments: someArguments,
+		ManagedBy: tenant}
 	return proposed(title, f, meta.Bind{Binding: b}, func(m *meta.State) meta.Entity { return m.Binding(&b) })
 }
 
@@ -100,6 +103,7 @@ func queueSpecimen(title string, f fates, q meta.Queue) specimen {
 func (s *site) plant(q meta.Queue) {
 	run := s.Nodes[0].Broker().Cluster().Run()
 	q.Type, q.Leader, q.Creator = meta.TypeClassic, run.Node, tenant
+	q.ManagedBy = tenant
 	if !q.Durable {
 		q.Owner = run
 	}
@@ -138,26 +142,30 @@ var lastingObjects = []specimen{
 	{title: "virtual hosts", fates: lastsAlways,
 		set: func(s *site, name, _ string) {
 			s.propose(meta.PutVHost{VHost: meta.VHost{Name: tenant, Description: "d", Tags: []string{"t"}, DefaultQueueType: "quorum",
-				Tracing: true, Protected: true, Policies: meta.PoliciesMerged}})
+				Tracing: true, Protected: true, Policies: meta.PoliciesMerged, ManagedBy: tenant}})
 			s.plant(meta.Queue{VHost: tenant, Name: name, Durable: true})
 		},
 		find: func(m *meta.State, _ string) meta.Entity { return m.VHost(tenant) }},
 	{title: "users", fates: likeRule,
-		set:  func(s *site, _, _ string) { s.putUser(tenant, "a password of the tenant", "monitoring") },
+		set: func(s *site, _, _ string) {
+			s.putUser(tenant, "a password of the tenant", "monitoring")
+			s.propose(meta.SetManagedBy{Object: &meta.User{Name: tenant}, Name: tenant})
+		},
 		find: func(m *meta.State, _ string) meta.Entity { return m.User(tenant) }},
 	proposed("permissions", likeRule,
-		meta.SetPermission{Permission: meta.Permission{User: tenant, VHost: tenant, Configure: "c", Write: "w", Read: "r"}},
+		meta.SetPermission{Permission: meta.Permission{User: tenant, VHost: tenant, Configure: "c", Write: "w", Read: "r", ManagedBy: tenant}},
 		func(m *meta.State) meta.Entity { return m.Permission(tenant, tenant) }),
 	proposed("topic permissions", likeRule,
-		meta.SetTopicPermission{TopicPermission: meta.TopicPermission{User: tenant, VHost: tenant, Exchange: "x", Write: "w", Read: "r"}},
+		meta.SetTopicPermission{TopicPermission: meta.TopicPermission{User: tenant, VHost: tenant, Exchange: "x", Write: "w", Read: "r", ManagedBy: tenant}},
 		func(m *meta.State) meta.Entity { return m.TopicPermission(tenant, tenant, "x") }),
 	policySpecimen("policies", false),
 	policySpecimen("operator policies", true),
 	parameterSpecimen("limits of users", likeRule, `{"max-channels":5}`, meta.Parameter{Component: "user-limits", Name: tenant}),
-	parameterSpecimen("limits of virtual hosts", likeRule, `{"max-queues":5}`, meta.Parameter{VHost: tenant, Component: "vhost-limits", Name: "limits"}),
-	parameterSpecimen("global parameters", likeRule, `1`, meta.Parameter{Name: "g"}),
+	parameterSpecimen("limits of virtual hosts", likeRule, `{"max-queues":5}`, meta.Parameter{VHost: tenant, Component: "vhost-limits", Name: "limits",
+		ManagedBy: tenant}),
+	parameterSpecimen("global parameters", likeRule, `1`, meta.Parameter{Name: "g", ManagedBy: tenant}),
 	parameterSpecimen("shovels and upstreams", likeRule, `{"uri":"amqp://"}`, meta.Parameter{VHost: tenant, Component: "federation-upstream",
-		Name: "u", Author: meta.Author{Name: tenant, Administrator: true}, Revision: 5, Moved: 6}),
+		Name: "u", Author: meta.Author{Name: tenant, Administrator: true}, Revision: 5, Moved: 6, ManagedBy: tenant}),
 	parameterSpecimen("which definitions file was imported", likeRule, `{"sha256":"00"}`, meta.Parameter{Name: meta.LoadedDefinitions}),
 
 	queueSpecimen("durable queues", lastsAlways, meta.Queue{VHost: "/", Name: "plain", Durable: true, Arguments: someArguments, Former: someFormer}),
@@ -331,6 +339,15 @@ var lastingFields = []fieldRow{
 		Migration: Revision Spec Seen Progress
 		State: initialized`, lastsAlways},
 	{"the settings of a virtual host", "VHost: Description Tags DefaultQueueType Tracing Protected Policies", likeTopology},
+	{"the owner of a virtual host", "VHost: ManagedBy", likeTopology},
+	{"the owners of other objects", `User: ManagedBy
+		Permission: ManagedBy
+		TopicPermission: ManagedBy
+		Policy: ManagedBy
+		Parameter: ManagedBy
+		Exchange: ManagedBy
+		Queue: ManagedBy
+		Binding: ManagedBy`, lastsAlways},
 	{"the type of a queue", "Queue: Type", lastsAlways.but(unchecked, "conversion")},
 	{"the former arguments of an altered queue", "Queue: Former", lastsAlways},
 	{"the former arguments of an altered exchange", "Exchange: Former", likeTopology},

@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -154,6 +155,27 @@ func TestUndoRestoresOwners(t *testing.T) {
 		s.equal("the end of the restore", err, io.EOF)
 		for _, e := range objects {
 			s.equal("the owner", meta.ManagedBy(s.state().Namesake(e)), "team")
+		}
+	})
+}
+
+// A copy under another name is in no file of the owner, whose next prune would delete it.
+func TestRestoredCopiesHaveNoOwner(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startSite(t, 1)
+		s.define(shopDefinitions)
+		s.giveShopTo("team")
+		for _, saved := range []*backup.Backup{s.backUp(backup.CreateOptions{}), s.backUp(backup.CreateOptions{VHost: "shop"})} {
+			s.ok(saved.Restore(s.ctx, s.admin, backup.RestoreOptions{VHost: "shop", As: "copy"}))
+			s.ok(saved.RestoreQueue(s.ctx, s.admin, "q", backup.RestoreOptions{VHost: "shop", As: "q2"}))
+			m := s.state()
+			s.equal("the owners of the copies", m.VHost("copy").ManagedBy+m.Queue("copy", "q").ManagedBy+m.Queue("shop", "q2").ManagedBy, "")
+
+			s.propose(meta.DeleteVHost{Name: "copy"})
+			s.propose(meta.DeleteVHost{Name: "shop"})
+			s.ok(saved.Restore(s.ctx, s.admin, backup.RestoreOptions{VHost: "shop", As: "shop"}))
+			m = s.state()
+			s.equal("the owners under the same name", m.VHost("shop").ManagedBy+" "+m.Queue("shop", "q").ManagedBy, "team team")
 		}
 	})
 }
