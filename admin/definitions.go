@@ -203,6 +203,7 @@ func (svc *definitionService) apply(ctx context.Context, r definitionsRequest, s
 	}
 	var d *definitions.Definitions // those of the last plan
 	var foreseen *adminv1.Effects
+	var spared []*definitions.Problem
 	planner := func(s *meta.State) (p definitions.Plan, err error) {
 		p, d, err = svc.plan(ctx, s, all.Under(o.Terms), skip)
 		return p, err
@@ -210,6 +211,9 @@ func (svc *definitionService) apply(ctx context.Context, r definitionsRequest, s
 	o.Review = func(report *definitions.Report, before, after *meta.State) error {
 		if err := d.CheckRoutes(after, svc.broker.PolicyRules(after)); err != nil {
 			return err
+		}
+		if o.Prune {
+			spared = d.SparedWarnings(before)
 		}
 		var err error
 		foreseen, err = svc.foresee(ctx, report, before, o.Prune)
@@ -231,7 +235,7 @@ func (svc *definitionService) apply(ctx context.Context, r definitionsRequest, s
 			svc.log.Warn("definitions", "warning", w.Error())
 		}
 	}
-	out.Warnings = append(effects, out.Warnings...)
+	out.Warnings = appendProblems(append(effects, out.Warnings...), spared)
 	return out, nil
 }
 

@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 
@@ -38,6 +39,36 @@ func madeByBroker(s *meta.State, d *Definitions, leftOut func(item) bool) *made 
 	m := &made{s: s, d: d, leftOut: leftOut, spared: map[meta.Entity]meta.Entity{}}
 	m.find = sync.OnceFunc(m.findTopology)
 	return m
+}
+
+// maxSparedWarnings bounds the result of SparedWarnings.
+const maxSparedWarnings = 10
+
+// SparedWarnings names the exchanges of s that a prune by d leaves only because of what is bound to
+// them. Nothing else would tell why they stay.
+func (d *Definitions) SparedWarnings(s *meta.State) (list []*Problem) {
+	listed := map[string]bool{}
+	for _, k := range []Kind{VHosts, Parameters, Exchanges, Queues} {
+		for _, i := range d.items[k] {
+			listed[join(string(k), i.id())] = true
+		}
+	}
+	m := madeByBroker(s, d, func(i item) bool { return d.prunes(s, i) && !listed[join(string(i.kind()), i.id())] })
+	for x := range s.Exchanges() {
+		i := &exchange{Exchange: *x}
+		if x.BuiltIn() || !m.covers(x.VHost) || !m.leftOut(i) || m.dropsVHost(x.VHost) {
+			continue
+		}
+		if !m.has(i) || m.spared[x] == nil {
+			continue
+		}
+		list = append(list, &Problem{Field: string(Exchanges), Value: quote(x.Name), Text: fmt.Sprintf(
+			"is not pruned, because a link, a session or a connected client uses it through %s", describe(itemOf(m.spared[x])))})
+		if len(list) == maxSparedWarnings {
+			break
+		}
+	}
+	return list
 }
 
 // has reports whether a prune must spare i, which is an object of the state.
@@ -191,8 +222,9 @@ func (m *made) covers(vhost string) bool { return m.d.VHost == "" || m.d.VHost =
 
 // goes reports whether the prune deletes i, alone or with its vhost.
 func (m *made) goes(i item) bool {
-	if m.d.VHost != "" {
-		return m.covers(i.in()) && m.leftOut(i)
-	}
-	return m.leftOut(i) || m.leftOut(&vhost{VHost: meta.VHost{Name: i.in()}})
+	return m.covers(i.in()) && (m.leftOut(i) || m.dropsVHost(i.in()))
+}
+
+func (m *made) dropsVHost(name string) bool {
+	return m.d.VHost == "" && m.leftOut(&vhost{VHost: meta.VHost{Name: name}})
 }

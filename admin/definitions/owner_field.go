@@ -1,16 +1,14 @@
 package definitions
 
 import (
-	"fmt"
 	"reflect"
+
+	"github.com/brokerd/brokerd/cluster"
 )
 
 // ownerField names the owner of an object; see meta.ManagedBy. It stands beside the object's other
 // fields, where RabbitMQ ignores it.
 const ownerField = "brokerd_owner"
-
-// maxOwnerField bounds its value in bytes, because no vhost is charged for it.
-const maxOwnerField = 255
 
 // managedBy returns the field ManagedBy of an item, or nil if it defines no object.
 func managedBy(i item) *string {
@@ -41,8 +39,10 @@ func managedBy(i item) *string {
 func owned(parse func(*parser, *fields)) func(*parser, *fields) {
 	return func(p *parser, f *fields) {
 		f.owner, _ = f.optional(ownerField)
-		if len(f.owner) > maxOwnerField {
-			f.refuse(f.v.get(ownerField), ownerField, fmt.Sprintf("%d bytes, want at most %d", len(f.owner), maxOwnerField))
+		if f.owner != "" {
+			if err := cluster.CheckOwner(f.owner); err != nil {
+				f.refuse(f.v.get(ownerField), ownerField, err.Error())
+			}
 		}
 		parse(p, f)
 	}

@@ -116,7 +116,9 @@ func TestPruneSparesTheBacklogOfAShovel(t *testing.T) {
 		shop.Send("events", "order.created", testsite.Numbers(100)...)
 
 		p.deletes(p.apply("shop", eventsExchange+","+shovel))
-		p.deletes(p.apply("shop", noTopology+","+shovel)) // the exchange would take the binding along
+		bound := p.apply("shop", noTopology+","+shovel) // the exchange would take the binding along
+		p.deletes(bound)
+		p.says(bound, `"events": is not pruned, because a link, a session or a connected client uses it through queue 'shovel: s (`)
 		p.deletes(p.diff("shop", noTopology))
 		without := p.diff("shop", noTopology+`, "parameters": []`)
 		p.deletes(without, "exchange events", "parameter shovel s")
