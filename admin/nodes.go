@@ -24,7 +24,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/memoryuse"
-	"github.com/brokerd/brokerd/internal/procs"
 	"github.com/brokerd/brokerd/internal/shell"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -116,7 +115,7 @@ func usageOf(u *Usage) *adminv1.NodeUsage {
 	return &adminv1.NodeUsage{
 		MemoryUsedBytes: n(u.Memory), MemoryLimitBytes: n(u.MemoryLimit), MessageMemoryBytes: n(u.MessageMemory),
 		DiskFreeBytes: n(u.DiskFree), DiskMinFreeBytes: n(u.DiskMin), StoreBytes: n(u.Store), FdsUsed: n(u.FDs), FdsLimit: n(u.MaxFDs),
-		Goroutines: uint64(runtime.NumGoroutine()), Processors: uint64(procs.Available()),
+		Goroutines: uint64(runtime.NumGoroutine()), Processors: uint64(runtime.GOMAXPROCS(0)),
 	}
 }
 

@@ -1,10 +1,10 @@
 package frontend
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/brokerd/brokerd/frontend/transport"
-	"github.com/brokerd/brokerd/internal/procs"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -52,7 +52,7 @@ func (c *Conn) takeTurn(now time.Time) {
 // own debt, so a light publisher hardly waits.
 func (c *Conn) charge(work, now time.Duration) time.Duration {
 	sharers := 1 + time.Duration(c.srv.pausing.Load())
-	cost := work * sharers * 100 / time.Duration(c.opts.PublisherShare*procs.Available())
+	cost := work * sharers * 100 / time.Duration(c.opts.PublisherShare*runtime.GOMAXPROCS(0))
 	c.due = max(c.due, now-shareSlack) + cost
 	return c.due - now
 }

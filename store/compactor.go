@@ -13,7 +13,6 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/internal/clock"
-	"github.com/brokerd/brokerd/internal/procs"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -98,7 +97,6 @@ func (c *compactor) compact(s *Store) error {
 	if tables > smallTree && few && !c.awaited(s) {
 		return nil
 	}
-	defer procs.Hold()()
 	if err := s.cacheTables(); err != nil {
 		return err
 	}

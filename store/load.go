@@ -11,7 +11,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/diskread"
-	"github.com/brokerd/brokerd/internal/procs"
 )
 
 // Load reads the records of a stored block. The caller owns the result.
@@ -163,7 +162,6 @@ func (s *Store) appendValue(buf []byte, item *badger.Item) ([]byte, error) {
 	}
 	err := diskread.Mapped(f.file.Name(), func() error {
 		entry := (*f.data)[p.from:p.to]
-		procs.Prefault(entry, false)
 		e, sound, _ := parseLogEntry(entry)
 		if !sound {
 			return errNoValue

@@ -12,7 +12,6 @@ import (
 	"unsafe"
 
 	"github.com/brokerd/brokerd/internal/durable"
-	"github.com/brokerd/brokerd/internal/procs"
 )
 
 // Failing disks
@@ -49,7 +48,6 @@ func (m *mapping) touch(from, to int64) (err error) {
 		}
 	}()
 	to = min(to, int64(len(m.data)))
-	procs.Prefault(m.data[min(from, to):to], true)
 	for at := from / pageSize * pageSize; at < to; at += pageSize {
 		atomic.AddUint32((*uint32)(unsafe.Pointer(&m.data[at])), 0)
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/diskread"
-	"github.com/brokerd/brokerd/internal/procs"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -86,7 +85,6 @@ type inspection struct {
 // inspect finds out what is live in a value-log file that Badger no longer writes to. What is dead
 // stays dead.
 func (s *Store) inspect(name string) (in inspection, err error) {
-	defer procs.Hold()()
 	err = withFile(name, func(b []byte) error {
 		var err error
 		end, holes := scanLog(b, func(e logEntry) {

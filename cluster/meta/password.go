@@ -8,9 +8,9 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"fmt"
-	"github.com/brokerd/brokerd/internal/procs"
 	"hash"
 	"math"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -51,11 +51,11 @@ const MaxPasswordLen = 4096
 // half of the processors to users who are logged in.
 func ParallelHashes() int { return cap(argonSlots) }
 
-var argonSlots = make(chan struct{}, hashSlots(procs.Available(), math.MaxInt64))
+var argonSlots = make(chan struct{}, hashSlots(runtime.GOMAXPROCS(0), math.MaxInt64))
 
 // LimitHashMemory keeps the hashes within a quarter of a memory limit. Call it before any node starts.
 func LimitHashMemory(limit int64) {
-	argonSlots = make(chan struct{}, hashSlots(procs.Available(), limit))
+	argonSlots = make(chan struct{}, hashSlots(runtime.GOMAXPROCS(0), limit))
 }
 
 func hashSlots(processors int, limit int64) int {
@@ -65,7 +65,6 @@ func hashSlots(processors int, limit int64) int {
 func argon(password string, salt []byte, passes, memory uint32, lanes uint8, keyLen uint32) []byte {
 	argonSlots <- struct{}{}
 	defer func() { <-argonSlots }()
-	defer procs.Hold()()
 	return argon2.IDKey([]byte(password), salt, passes, memory, lanes, keyLen)
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime"
 	"runtime/debug"
 	"runtime/pprof"
 	"syscall"
@@ -15,7 +16,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/procs"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/config/rabbit"
@@ -79,13 +79,13 @@ func run(flags *pflag.FlagSet) error {
 			p.log.Warn("the choice between the two data directories of the volume cannot be recorded", "error", err)
 		}
 	}
+	keepTwoProcessors()
 	p.limitMemory()
 	node.FitBallast()
 
 	// The node is started beside the loop, so that signals work during a long recovery too.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	go procs.Govern(ctx.Done())
 	p.start(ctx, func(ctx context.Context) (*node.Node, error) { return node.Start(ctx, cfg, p.log) })
 	return p.loop(ctx, signals, cancel)
 }
@@ -225,6 +225,15 @@ func (p *process) adjust() {
 	}
 	if err := p.node.Adjust(p.cfg.Live()); err != nil {
 		p.log.Error("configuration change not applied", "error", err)
+	}
+}
+
+// keepTwoProcessors lets Go run two goroutines at a time even on a machine with one CPU. A goroutine
+// that waits for the disk in a page fault keeps its processor, and with only one the node would fall
+// silent. An operator's own GOMAXPROCS stays.
+func keepTwoProcessors() {
+	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < 2 {
+		runtime.GOMAXPROCS(2)
 	}
 }
 
