@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"context"
+	"io"
 	"net/netip"
 	"time"
 
@@ -31,13 +32,28 @@ func (c *Conn) stepAside() (back func(), crowded bool) {
 			s.addHandshakes(1)
 			place.Release()
 		}
-		c.excused += time.Since(began)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.cause == nil { // or else End has set a deadline
-			c.SetReadDeadline(c.handshakeDeadline())
-		}
+		c.excuse(time.Since(began))
 	}, place == nil
+}
+
+// excuse extends the handshake by a time for which the client has waited for the node.
+func (c *Conn) excuse(waited time.Duration) {
+	c.excused += waited
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cause == nil { // or else End has set a deadline
+		c.SetReadDeadline(c.handshakeDeadline())
+	}
+}
+
+// tookTurn follows the wait of a TLS handshake for a processor. It spares the node the work for a
+// client that has left, because the retries of impatient clients would otherwise keep the line growing.
+func (c *Conn) tookTurn(waited time.Duration) error {
+	c.excuse(waited)
+	if c.GaveUp() {
+		return io.EOF
+	}
+	return nil
 }
 
 func (s *Server) addHandshakes(n int) {

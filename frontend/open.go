@@ -23,7 +23,7 @@ func (c *Conn) handshake() error {
 		}
 		c.Log = c.srv.log.With("connection", c.id, "peer", c.Peer.String(), "proxy", proxy.String())
 	}
-	if err := c.HandshakeTLS(c.opts.HandshakeTimeout); err != nil {
+	if err := c.HandshakeTLS(c.opts.HandshakeTimeout, c.interrupt, c.tookTurn); err != nil {
 		return err
 	}
 	if err := c.client.Handshake(); err != nil {

@@ -288,7 +288,7 @@ func TestReloadKeepsConnections(t *testing.T) {
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		return current.Config().GetConfigForClient(nil)
+		return current.Config().GetConfigForClient(new(tls.ClientHelloInfo))
 	}
 	check(s.Listen(t.Context(), AMQP, config, "127.0.0.1:0"))
 	insecure := &tls.Config{InsecureSkipVerify: true}

@@ -22,6 +22,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/contain"
+	"github.com/brokerd/brokerd/internal/handshake"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/internal/syserr"
@@ -109,7 +110,7 @@ func Listen(ctx context.Context, o Options) (*Server, error) {
 	s.http.RegisterOnShutdown(s.limit.close)
 	s.served.Go(func() {
 		if o.TLS != nil {
-			_ = s.http.ServeTLS(l, "", "")
+			_ = s.http.ServeTLS(handshake.Listener{Listener: l}, "", "")
 		} else {
 			_ = s.http.Serve(l)
 		}

@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/handshake"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -74,14 +76,30 @@ type TLSSession struct {
 }
 
 // HandshakeTLS performs the TLS handshake, if the connection has TLS, and sets c.TLS. timeout
-// bounds the writes; the caller sets the read deadline.
-func (c *Conn) HandshakeTLS(timeout time.Duration) error {
+// bounds the writes; the caller sets the read deadline. The handshake may wait for its turn until
+// cancel is closed. It then tells waited how long that took, whose error ends it.
+func (c *Conn) HandshakeTLS(timeout time.Duration, cancel <-chan struct{}, waited func(time.Duration) error) error {
 	if c.tls == nil {
 		return nil
 	}
 	if err := c.Socket.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
+	r := c.tlsBuffer
+	r.await = func(l *handshake.Line) error {
+		began := time.Now()
+		if !r.turn.Take(l, cancel) {
+			return net.ErrClosed
+		}
+		if err := waited(time.Since(began)); err != nil {
+			return err
+		}
+		return c.Socket.SetWriteDeadline(time.Now().Add(timeout))
+	}
+	defer func() {
+		r.await = nil
+		r.turn.End()
+	}()
 	if err := c.tls.Handshake(); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 			return fmt.Errorf("TLS handshake: client does not speak TLS on this port, but %s", GuessProtocol(plain.RecordHeader[:]))
@@ -118,6 +136,9 @@ type tlsBuffer struct {
 	rations Rations // nil before it
 	memory  int     // bytes that the handshake has read
 
+	turn  handshake.Turn
+	await func(*handshake.Line) error // takes turn; nil outside of the handshake
+
 	// polled makes Read serve only from buf, which wait fills. It is false during the handshake.
 	polled bool
 	ahead  []byte // read before the handshake, to be taken first
@@ -135,6 +156,9 @@ func newTLSBuffer(nc net.Conn) *tlsBuffer {
 	r.ready = r.tryRead
 	return r
 }
+
+// AwaitTurn implements handshake.Waiter.
+func (r *tlsBuffer) AwaitTurn(_ context.Context, l *handshake.Line) error { return r.await(l) }
 
 // polling ends the handshake: from now on Read does not wait.
 func (r *tlsBuffer) polling() { r.polled = true }
@@ -157,6 +181,7 @@ func (r *tlsBuffer) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	if !r.polled {
+		r.turn.End()
 		return r.readHandshake(b)
 	}
 	if r.r == r.w {
@@ -226,6 +251,7 @@ func (r *tlsBuffer) release() {
 
 // Write is called by TLS with whole records.
 func (r *tlsBuffer) Write(b []byte) (int, error) {
+	r.turn.End()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.corked {

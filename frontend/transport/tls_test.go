@@ -71,15 +71,13 @@ func TestIdleTLSHoldsNoBuffer(t *testing.T) {
 	nc, err := l.Accept()
 	check(err)
 	defer nc.Close()
-	r := newTLSBuffer(nc)
 	made, err := certs.Create(certs.Request{Dir: t.TempDir(), Nodes: []string{"n1"}, Valid: time.Hour})
 	check(err)
 	source, err := certs.Load(certs.Options{Field: "amqp.tls", Cert: made.Nodes[0].Cert, Key: made.Nodes[0].Key})
 	check(err)
-	secure := tls.Server(r, source.Config())
-	in := newSecureInput(secure, r)
-	check(secure.Handshake())
-	r.polling()
+	c := NewConn(nc, source.Config(), ChunkSize, new(Stats), 1)
+	check(c.HandshakeTLS(time.Minute, nil, func(time.Duration) error { return nil }))
+	in, r := c.In, c.tlsBuffer
 	client := <-peer
 	defer client.Close()
 	unread := ""

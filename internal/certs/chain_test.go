@@ -44,7 +44,7 @@ func TestMaxChain(t *testing.T) {
 		for limit := range 3 {
 			s, err := Load(Options{Cert: made.Nodes[0].Cert, Key: made.Nodes[0].Key, CA: root, ClientAuth: tls.RequireAndVerifyClientCert, MaxChain: limit})
 			testmust.Succeed(t, err)
-			err = handshake(s, &tls.Config{RootCAs: trusting.RootCAs, ServerName: "n", Certificates: []tls.Certificate{chain}})
+			err = shakeHands(s, &tls.Config{RootCAs: trusting.RootCAs, ServerName: "n", Certificates: []tls.Certificate{chain}})
 			if allowed := limit == 0 || length <= limit; allowed && err != nil || !allowed && !strings.Contains(fmt.Sprint(err), "intermediate") {
 				t.Errorf("%d certificates with the limit %d: %v", length, limit, err)
 			}
@@ -52,8 +52,8 @@ func TestMaxChain(t *testing.T) {
 	}
 }
 
-// handshake returns the server's error.
-func handshake(s *Source, client *tls.Config) error {
+// shakeHands returns the server's error.
+func shakeHands(s *Source, client *tls.Config) error {
 	l, err := tls.Listen("tcp", "127.0.0.1:0", s.Config())
 	if err != nil {
 		return err

@@ -108,7 +108,7 @@ func TestOptions(t *testing.T) {
 	} {
 		s, err := load(test.Options)
 		if err == nil {
-			err = handshake(s, client)
+			err = shakeHands(s, client)
 		}
 		if !strings.Contains(fmt.Sprint(err), test.want) {
 			t.Errorf("row %d: got %v, want %s", i, err, test.want)
@@ -117,11 +117,11 @@ func TestOptions(t *testing.T) {
 
 	dir := t.TempDir()
 	s := sure(load(Options{CRL: dir, CRLCheck: CheckBestEffort}))
-	testmust.Succeed(t, handshake(s, client))
+	testmust.Succeed(t, shakeHands(s, client))
 	der, _ := pem.Decode(middle.list(hour, user))
 	testmust.Succeed(t, os.WriteFile(filepath.Join(dir, "new.crl"), der.Bytes, 0o600))
 	s.checked = time.Time{}
-	if err := handshake(s, client); !strings.Contains(fmt.Sprint(err), "is revoked") {
+	if err := shakeHands(s, client); !strings.Contains(fmt.Sprint(err), "is revoked") {
 		t.Errorf("after a new list: %v", err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/handshake"
 	"github.com/brokerd/brokerd/internal/textfile"
 )
 
@@ -122,11 +123,16 @@ func Load(o Options) (*Source, error) {
 	return s, nil
 }
 
-// Config returns a configuration for listeners that always serves the latest certificates.
+// Config returns a configuration for listeners that always serves the latest certificates. Its
+// handshakes wait for their turns in a line of their own.
 func (s *Source) Config() *tls.Config {
+	line := handshake.NewLine()
 	return &tls.Config{
-		MinVersion:         s.opts.MinVersion,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.latest().config, nil },
+		MinVersion: s.opts.MinVersion,
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			config := s.latest().config // it may read files, which must not hold up other lines
+			return config, line.Await(hello)
+		},
 	}
 }
 

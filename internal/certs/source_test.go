@@ -53,7 +53,7 @@ func (s *served) put(from, name string) {
 // serves says which node's certificate a new client would see.
 func serves(t *testing.T, src *Source) string {
 	t.Helper()
-	c, err := src.Config().GetConfigForClient(nil)
+	c, err := src.Config().GetConfigForClient(new(tls.ClientHelloInfo))
 	if err != nil {
 		t.Fatal(err)
 	}
