@@ -1,12 +1,16 @@
 package frontend
 
 import (
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testfront"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // catchingUp is a node whose metadata takes that long to become current.
@@ -64,14 +68,15 @@ func TestLeaseStandsStillWhileTheNodeIsBehind(t *testing.T) {
 // TestAckClockWithOverlappingStops sleeps on fake time.
 func TestAckClockWithOverlappingStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var k ackClock
+		var k AckClock
 		begin := k.now()
 		for i, step := range []struct {
 			do    func()
 			shows time.Duration // a minute later
 		}{
-			{k.stop, 0}, {k.stop, 0}, {k.start, 0}, {k.start, time.Minute},
-			{k.stop, time.Minute}, {k.start, 2 * time.Minute},
+			{k.Stop, 0}, {k.Stop, 0}, {k.Start, 0}, {k.Start, time.Minute},
+			{k.Stop, time.Minute}, {k.Start, 2 * time.Minute},
+			{k.Stop, 2 * time.Minute}, {k.free, 3 * time.Minute}, {k.Start, 4 * time.Minute}, {k.Stop, 5 * time.Minute},
 		} {
 			step.do()
 			time.Sleep(time.Minute)
@@ -80,4 +85,33 @@ func TestAckClockWithOverlappingStops(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestLeasesOfABlockedClientRunOnceItHasLeft has a worker die during an alarm, without heartbeats.
+func TestLeasesOfABlockedClientRunOnceItHasLeft(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux tells of a hang-up behind unread input")
+	}
+	t.Parallel()
+	s := startServer(t, Options{})
+	dying, other := s.OpenChannel(), s.OpenChannel()
+	dying.Send(1, &wire.QueueDeclare{Queue: "jobs", Durable: true})
+	testfront.Expect[*wire.QueueDeclareOk](dying, 1)
+	dying.Raw(testfront.Publish(1, "", "jobs", "job"))
+	dying.Send(1, &wire.BasicQos{PrefetchCount: 1})
+	testfront.Expect[*wire.BasicQosOk](dying, 1)
+	dying.Send(1, &wire.BasicConsume{Queue: "jobs", Arguments: wire.Table{{Name: "x-ack-lease", Value: wire.Int64(500)}}})
+	testfront.Expect[*wire.BasicConsumeOk](dying, 1)
+	testfront.Expect[*wire.BasicDeliver](dying, 1)
+	dying.Content(1)
+
+	s.Blocked("low on disk")
+	dying.Raw(testfront.Publish(1, "", "nowhere", "result"))
+	testwait.Until(t, "the worker is blocked", func() bool {
+		return slices.ContainsFunc(s.Connections(), func(c Connection) bool { return c.BlockedByNode })
+	})
+	check(dying.Conn.Close())
+	other.Send(1, &wire.BasicConsume{Queue: "jobs"})
+	testfront.Expect[*wire.BasicConsumeOk](other, 1)
+	testfront.Expect[*wire.BasicDeliver](other, 1)
 }

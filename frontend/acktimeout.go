@@ -18,7 +18,7 @@ import (
 
 // ackWatch estimates the age of a channel's unacknowledged deliveries. Deliveries carry no
 // timestamp. Instead each check records the next delivery tag in a mark, and all lower tags are at
-// least as old as that mark. Its times, and those of extensions, are by the ackClock.
+// least as old as that mark. Its times, and those of extensions, are by Deliveries.clock.
 type ackWatch struct {
 	timer *time.Timer   // nil while no delivery is outstanding
 	every time.Duration // the timer's interval
@@ -177,7 +177,7 @@ func (d *Deliveries) watchEvery(every time.Duration) {
 	if w.timer != nil && w.every <= every {
 		return
 	}
-	w.mark(d.nextTag, d.c.ackClock.now())
+	w.mark(d.nextTag, d.clock.now())
 	w.every = every
 	if w.timer == nil {
 		w.timer = time.AfterFunc(every, d.checkAcks)
@@ -204,6 +204,7 @@ func (d *Deliveries) waitingFor() (tags map[ackTimeoutKey]uint64, oldest uint64)
 
 // checkAcks ends leases, or closes the channel, if its client takes too long to acknowledge.
 func (d *Deliveries) checkAcks() {
+	d.c.noticeHangUp()
 	d.mu.Lock()
 	tags, _ := d.waitingFor()
 	d.mu.Unlock()
@@ -211,7 +212,7 @@ func (d *Deliveries) checkAcks() {
 	for p := range tags {
 		limits[p] = d.limitOf(p)
 	}
-	ended := d.enforce(limits, d.c.ackClock.now())
+	ended := d.enforce(limits, d.clock.now())
 	for p, set := range ended {
 		if limit := limits[p]; limit.releases {
 			delete(ended, p)
@@ -255,7 +256,7 @@ func (d *Deliveries) enforce(limits map[ackTimeoutKey]ackLimit, now time.Time) e
 			p.consumer.every = limit.interval()
 		}
 	}
-	d.watch.mark(d.nextTag, d.c.ackClock.now()) // now may be earlier than the last delivery
+	d.watch.mark(d.nextTag, d.clock.now()) // now may be earlier than the last delivery
 	d.watch.every = every
 	d.watch.timer.Reset(every)
 	if !due {

@@ -47,7 +47,7 @@ func (c *Conn) OpenChannel(number uint16, owner Owner) (*Channel, error) {
 
 func (c *Conn) newChannel(number uint16, owner Owner) *Channel {
 	ch := &Channel{c: c, id: number, owner: owner}
-	ch.Deliveries = &Deliveries{c: c, ch: ch, nextTag: 1, consumers: make(map[string]*Consumer)}
+	ch.Deliveries = &Deliveries{c: c, ch: ch, clock: &c.ackClock, nextTag: 1, consumers: make(map[string]*Consumer)}
 	return ch
 }
 

@@ -90,7 +90,7 @@ type Conn struct {
 	// These are safe for concurrent use.
 	flow          flow
 	rights        rights
-	ackClock      ackClock
+	ackClock      AckClock
 	publishBuffer atomic.Pointer[publishBuffer] // nil until a quota or a queue may hold messages back
 	titled        atomic.Pointer[string]        // caches title
 	operator      *history.Client               // see Message.Operator
@@ -416,13 +416,17 @@ func (c *Conn) waitForAlarm(frame int) {
 	c.blocked.Store(false)
 }
 
-// Suspend stops the heartbeat timeout until Resume. Call it before blocking the reader, because the
-// client's heartbeats then stay unread. Calls may overlap.
-func (c *Conn) Suspend() { c.paused.Add(1) }
+// Suspend stops the heartbeat timeout, the leases and the consumer timeouts until Resume. Call it
+// before blocking the reader, because the client's answers then stay unread. Calls may overlap.
+func (c *Conn) Suspend() {
+	c.paused.Add(1)
+	c.ackClock.Stop()
+}
 
 // Resume undoes one Suspend.
 func (c *Conn) Resume() {
 	c.lastRead.Store(clock.Steady(time.Now()))
+	c.ackClock.Start()
 	c.paused.Add(-1)
 }
 

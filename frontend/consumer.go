@@ -165,6 +165,8 @@ func wakeAll(list []*Consumer) {
 type Deliveries struct {
 	c  *Conn
 	ch *Channel
+	// clock is that of c, or see RunBy.
+	clock *AckClock
 	// shared passes limiter.limit to queues on other nodes.
 	shared queue.SharedPrefetch
 	// cancelling orders cancelForbidden with the channel's own cancellations. It is taken before mu.

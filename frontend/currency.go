@@ -46,8 +46,6 @@ func (p *Publisher) awaitRoutes() error {
 // ends the connection if the wait fails.
 func (c *Conn) awaitMetadata(await func(<-chan struct{}) error, cancel <-chan struct{}) error {
 	defer c.Resume()
-	c.ackClock.stop()
-	defer c.ackClock.start()
 	if await(cancel) == nil {
 		return nil
 	}

@@ -64,5 +64,5 @@
 // One goroutine at a time uses a Channel, usually the reader. Queues deliver and confirm from
 // their own goroutines. The outbox is locked after the state of deliveries or confirms. Before a
 // reader waits for the cluster, it must pass on its pending blocks ([Publisher.Push]) and stop the
-// heartbeat timeout ([Conn.Suspend]).
+// clocks that run against its client ([Conn.Suspend]).
 package frontend

@@ -30,7 +30,7 @@ func (p *Publisher) acceptExtension() error {
 		p.attribute()
 		p.runs = append(p.runs, exchangeRun{&leaseTraffic, 1})
 	}
-	if !p.ch.Deliveries.extend(tag, p.c.ackClock.now()) && to.Mandatory {
+	if !p.ch.Deliveries.extend(tag, p.ch.Deliveries.clock.now()) && to.Mandatory {
 		p.giveBack(p.seq, block.Record{Exchange: to.Exchange, RoutingKey: to.RoutingKey, Properties: p.props.raw})
 	}
 	return nil
@@ -39,7 +39,7 @@ func (p *Publisher) acceptExtension() error {
 // Extend starts the leases of the outstanding deliveries from lo to hi anew.
 func (d *Deliveries) Extend(lo, hi uint64) {
 	d.mu.Lock()
-	list, now := d.outstandingIn(lo, hi), d.c.ackClock.now()
+	list, now := d.outstandingIn(lo, hi), d.clock.now()
 	d.mu.Unlock()
 	for _, h := range list {
 		for tag := h.lo; tag <= h.hi; tag++ {
@@ -64,7 +64,7 @@ func (d *Deliveries) extend(tag uint64, now time.Time) bool {
 // so the leases start anew rather than end early. mu is held.
 func (d *Deliveries) resumeLeases(h heldAck) {
 	d.watchEvery(minAckCheck)
-	for tag, now := h.lo, d.c.ackClock.now(); d.leases != nil && tag <= h.hi; tag++ {
+	for tag, now := h.lo, d.clock.now(); d.leases != nil && tag <= h.hi; tag++ {
 		d.leases.extended[tag] = now
 	}
 }

@@ -33,6 +33,8 @@ type channel struct {
 	room    chan struct{} // signals that backlog was taken
 	mu      sync.Mutex
 	backlog []byte // whole frames, in order; guarded by mu
+	// clock stands while frames wait behind a method, because settlements may be among them.
+	clock frontend.AckClock
 
 	failure atomic.Pointer[wire.Error] // set by Fail; cleared when the channel is reopened
 
@@ -109,6 +111,9 @@ func (ch *channel) keep(frame []byte) bool {
 	if !ch.busy.Load() {
 		return false
 	}
+	if len(ch.backlog) == 0 {
+		ch.clock.Stop() // until run takes the backlog
+	}
 	ch.backlog = append(ch.backlog, frame...)
 	ch.conn.CountBacklog(len(frame))
 	return true
@@ -147,6 +152,9 @@ func (ch *channel) run(m wire.Method, e *wire.Error) {
 		if failure != nil {
 			ch.closeWith(failure)
 		}
+		if len(frames) > 0 {
+			ch.clock.Start()
+		}
 		ch.replay(frames)
 		ch.conn.CountBacklog(-len(frames))
 		spare = frames
@@ -167,6 +175,10 @@ func (ch *channel) replay(frames []byte) {
 		case err != nil:
 			ch.note(m)
 			ch.raise(err)
+		case m != nil && len(frames) > 0:
+			ch.clock.Stop()
+			ch.attempt(m)
+			ch.clock.Start()
 		case m != nil:
 			ch.attempt(m)
 		}
@@ -234,6 +246,7 @@ func (ch *channel) open() error {
 	}
 	ch.failure.Store(nil)
 	ch.shared, ch.pub, ch.del = shared, shared.NewPublisher(ch), shared.Deliveries
+	ch.del.RunBy(&ch.clock)
 	ch.pub.AcceptExtensions()
 	ch.del.SetPrefetch(ch.conn.Rules().Prefetch, false, func() {})
 	ch.lastQueue, ch.content, ch.left = "", content{}, false
