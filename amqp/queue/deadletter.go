@@ -116,6 +116,8 @@ type drop struct {
 	ranges []Range
 	reason deadletter.Reason
 	look   *memBlock // if set, its expired records are added once it is loaded
+	// seen means that neither this drop nor an earlier one waits for a look; see finishLooks.
+	seen bool
 }
 
 const (
@@ -255,6 +257,38 @@ func (dl *deadLetters) serveDrops() {
 	}
 	dl.drops = nil
 	q.consumers.checkUnused()
+}
+
+// goFirst reports whether the length limit must wait for the drops. It usually does, so that a long
+// backlog is loaded only as fast as its dead letters leave. But the wait for current routes has no known
+// end. The queue then keeps its limit, and what it drops waits with the others.
+func (dl *deadLetters) goFirst() bool {
+	if len(dl.drops) == 0 {
+		return false
+	}
+	awaitsRoutes := dl.q.set.DeadLetters && dl.q.may(deadLetter) && !dl.routesCurrent()
+	return !awaitsRoutes || !dl.finishLooks()
+}
+
+// finishLooks takes the expired records out of the blocks that drops wait for, because they must not
+// count towards the length limit. It returns false if it has to load one, which wakes the runner.
+func (dl *deadLetters) finishLooks() bool {
+	q, first := dl.q, len(dl.drops)
+	for first > 0 && !dl.drops[first-1].seen {
+		first--
+	}
+	for _, d := range dl.drops[first:] {
+		if b := d.look; b != nil && !b.dead {
+			if !b.resident() {
+				b.subqueue.loadOne(b)
+				return false
+			}
+			q.expiry.expireIn(b, q.opts.Now())
+			q.pager.pageOut(b)
+		}
+		d.seen = true
+	}
+	return true
 }
 
 // residentRuns removes up to one batch of records from the front of d. It stops at the first block

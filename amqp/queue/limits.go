@@ -246,10 +246,10 @@ func (q *Queue) enforce() {
 		over := q.backlog.beyondLimits()
 		*s = surplus{min(s.n, over.n), min(s.bytes, over.bytes)}
 	}
-	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.deadLetters.drops) > 0 { // those go first
+	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) {
 		return
 	}
-	if !q.may(dropHead) {
+	if !q.may(dropHead) || q.deadLetters.goFirst() {
 		return
 	}
 	if q.backlog.withheld > 0 {
@@ -283,7 +283,7 @@ func (q *Queue) enforce() {
 		for _, r := range runs {
 			q.pager.pageOut(r.blk)
 		}
-		if len(runs) == 0 || len(q.deadLetters.drops) > 0 {
+		if len(runs) == 0 || q.deadLetters.goFirst() {
 			return
 		}
 	}

@@ -251,7 +251,7 @@ func (q *Queue) advance() {
 	if len(q.deadLetters.drops) > 0 {
 		q.deadLetters.serveDrops()
 		if len(q.deadLetters.drops) == 0 {
-			q.enforceSoon() // enforce waits while drops is not empty
+			q.enforceSoon() // see deadLetters.goFirst
 		}
 	}
 	if q.groups != nil {

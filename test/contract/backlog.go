@@ -60,11 +60,7 @@ func (c *checker) checkLength(waits []wait) {
 		limit:  func(at time.Duration) int { return c.capacity() * c.scale(at) },
 		blocks: c.Overflow == BlockPublish,
 		lapses: func(p *Publish) bool {
-			// "A newly elected leader [...] holds back dead letters and due messages, even beyond a drop-head limit."
-			// "So does a queue whose node may be behind."
-			now := Span{p.To, p.To}
-			behind := c.Overflow == DropHead && c.DeadLetters != "" && c.doubts(heldClient, "").touch(now)
-			return behind || c.Overflow != RejectPublish && c.failedOver(now)
+			return c.Overflow == BlockPublish && c.failedOver(Span{p.To, p.To})
 		},
 	}, waits)
 }

@@ -76,12 +76,6 @@ var tolerances = map[string]tolerance{
 		s.Publishes[1].QoS = 2
 		s.pass(Message{ID: either(planted, "b", "c"), QoS: 2}, 12).Marked = true
 	}},
-	"a node that is behind keeps what it should dead-letter": {"length", Traits{Type: Quorum, MaxLength: 1, Overflow: DropHead, DeadLetters: Quorum}, true, func(s *sample, planted bool) {
-		s.strike(Stall, "other", 8)
-		if planted {
-			s.DeadLetters = ""
-		}
-	}},
 	"a node ends with QoS 2 messages that its full disk has refused": {"repeat", Traits{Type: Classic}, true, func(s *sample, planted bool) {
 		s.repeat(false)
 		s.Publishes[1].QoS = 2
