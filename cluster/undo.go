@@ -40,6 +40,7 @@ func (u *Undo) open(rs *Records, hasRoom func(vhost string) bool) {
 		Leads:      func() bool { return rs.Leader() == u.opts.NodeID },
 		HasRoom:    hasRoom,
 		TrayBytes:  func() int64 { return min(u.opts.Memory.Budget()/2, maxTrayBytes) },
+		Budget:     u.opts.Budget,
 		Clock:      u.cluster.Clock,
 		OnRestored: func(n undo.Name, reason string, stored time.Time, messages uint64) {
 			if reason != undo.Acknowledged {

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/internal/handshake"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -38,7 +37,7 @@ func TestNewcomersWaitForTheirTurn(t *testing.T) {
 	const crowd, timeout = 10, 2 * time.Second
 	s := startTLS(t, Options{HandshakeTimeout: timeout}, tls.NoClientCert)
 	connected := s.dialTLS(clientTLS(""))
-	connected.Shake(wire.ConnectionTuneOk{}, nil)
+	connected.Shake(testfront.UsualTune, testfront.AllCapabilities)
 	release := occupyProcessors(t)
 
 	shaken := make(chan *tls.Conn, crowd)
@@ -60,6 +59,6 @@ func TestNewcomersWaitForTheirTurn(t *testing.T) {
 	release()
 	for range crowd {
 		c := &testfront.Client{T: t, Conn: <-shaken, Patience: testwait.Patience}
-		c.Shake(wire.ConnectionTuneOk{}, nil)
+		c.Shake(testfront.UsualTune, testfront.AllCapabilities)
 	}
 }

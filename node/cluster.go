@@ -27,6 +27,7 @@ func (n *Node) openNetwork() (*network.Network, error) {
 		Advertise: c.Advertise,
 		Secret:    []byte(c.Secret),
 		BookFile:  bookFile(n.dir.Path()),
+		Budget:    n.input,
 		Machine:   n.cfg.Machine,
 		Logger:    n.log,
 		TLS:       clusterTLS(n.cfg),

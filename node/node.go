@@ -180,6 +180,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		return nil, err
 	}
 	n.memory = queue.NewMemory(messageMemory(cfg), cfg.Queue.ResidentBytes)
+	n.input = budget.New(cfg.Memory.Limit, budget.Patience)
 	n.volume = n.volumeOf(messagesDir(n.dir.Path()))
 	pprof.SetGoroutineLabels(storeLabels)
 	n.store, err = n.openStore(store.Options{
@@ -214,7 +215,6 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	replicas.ScrubInterval = cfg.Store.ScrubInterval
 	replicas.FixedRecoveryWait = cfg.IsExplicit("quorum.recovery_wait")
 	replicas.Volume = n.volumeOf(replicasDir(n.dir.Path()))
-	n.input = budget.New(cfg.Memory.Limit, budget.Patience)
 	n.beginStep(stepCluster)
 	n.broker, err = cluster.Open(ctx, cluster.Options{
 		NodeID:           n.dir.NodeID(),

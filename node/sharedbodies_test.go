@@ -4,9 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	"github.com/brokerd/brokerd/internal/budget"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -105,5 +110,43 @@ func TestSharedBodyCrossesEachLinkOnce(t *testing.T) {
 		f.publish(0)
 		f.wantOnce("moves", f.move)
 		f.receive(1)
+	})
+}
+
+// TestRememberedBodiesFitASmallNode fans bodies out over all links of nodes in containers of 128 MiB.
+// It sleeps on fake time.
+func TestRememberedBodiesFitASmallNode(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		const limit = 77 << 20
+		c := newThree(t, func(cfg *config.Config) { cfg.Memory.Limit = limit })
+		f := c.fanOut("quorum", 3, 120, 60_000)
+		var publishers []*channel
+		for i, name := range f.queues {
+			publishers = append(publishers, c.channel(t, i))
+			c.channel(t, i).handleEach(name, name, 5, ackEvery(1))
+		}
+		remembered := func() (most int64) {
+			for _, n := range c.nodes() {
+				b := n.Server().Budget()
+				most = max(most, b.Used(budget.SentBodies)+b.Used(budget.ReceivedBodies))
+			}
+			return most
+		}
+		var most int64
+		for i, body := range f.bodies {
+			publishers[i%3].send("all", "", nil, body)
+			most = max(most, remembered())
+		}
+		// Each of the three nodes may spend its share on one of them, and a connection its last frame.
+		if want := int64(3*limit/32 + 512<<10); most == 0 || most > want {
+			t.Errorf("a node has remembered %d bytes, want up to %d", most, want)
+		}
+		c.resetLinks(1)
+		time.Sleep(2 * bodypack.IdleTime)
+		if left := remembered(); left != 0 {
+			t.Errorf("an idle node remembers %d bytes", left)
+		}
 	})
 }

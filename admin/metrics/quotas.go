@@ -41,5 +41,9 @@ func inputFamilies(s *Snapshot) []family {
 	for use, n := range s.Input.Bytes {
 		list = append(list, family{"brokerd_input_memory_bytes", "", prometheus.Labels{"use": use}, gauge, "Memory that input from clients holds, by use.", float64(n)})
 	}
+	for use, n := range s.Input.Copies {
+		list = append(list, family{"brokerd_copies_memory_bytes", "", prometheus.Labels{"use": use}, gauge,
+			"Memory of the bodies that connections between nodes remember, and of unroutable messages that undo has yet to store.", float64(n)})
+	}
 	return list
 }

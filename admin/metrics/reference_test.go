@@ -38,6 +38,7 @@ func TestManualListsNodeMetrics(t *testing.T) {
 	s.Trial = &adminv1.Trial{Phase: adminv1.TrialPhase_TRIAL_PHASE_RUNNING}
 	s.Migration, s.Quotas = &adminv1.Migration{Surveyed: timestamppb.Now()}, []quota.Status{{}}
 	s.Logins.Backends, s.Input.Bytes = map[string]auth.Stats{"internal": {}}, map[string]uint64{"frames": 0}
+	s.Input.Copies = map[string]uint64{"transfers": 0}
 	s.Zone.Zone, s.Peers = "a", []string{"n2"}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(nodeCollector{source: Source{Snapshot: func() *Snapshot { return s }}})

@@ -78,7 +78,7 @@ type Options struct {
 	NoMoves bool
 	// CallTimeout is as in handle.Options.
 	CallTimeout time.Duration
-	// Budget is as in handle.Options.
+	// Budget is as in handle.Options and peer.Options.
 	Budget *budget.Budget
 	// FixedPublishTimeout keeps an outage from extending Groups.PublishTimeout.
 	FixedPublishTimeout bool
@@ -150,6 +150,7 @@ func New(o Options) *Leaders {
 		return l
 	}
 	l.service = peer.NewService(peer.ServiceOptions{
+		Budget:   o.Budget,
 		Clock:    l.cluster.Clock(),
 		Queue:    l.Led,
 		Await:    l.AwaitLed,
@@ -172,6 +173,7 @@ func New(o Options) *Leaders {
 		},
 	})
 	l.links = peer.NewLinks(peer.Options{
+		Budget: o.Budget,
 		Clock:  l.cluster.Clock(),
 		Node:   l.cluster.NodeID(),
 		Dial:   l.network.Dial,

@@ -14,7 +14,7 @@ func (l *Leaders) newReplicas() *groups.Groups {
 		Store: l.opts.Store, Stored: l.opts.Store.Recovered,
 		Start: l.startReplicated, End: l.endReplicated, AwaitClients: l.awaitConverted, CallTimeout: l.handles.opts.CallTimeout,
 		Settings: l.opts.Groups, Machine: l.opts.Machine, Deletion: l.opts.Deletion,
-		Logger: l.log,
+		Budget: l.opts.Budget, Logger: l.log,
 	})
 }
 

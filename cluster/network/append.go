@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // SetAppendHandler lets the transport use connections of kindAppend for its pipelines. They cost
@@ -32,7 +33,8 @@ func (s *raftStream) serveAppends(from *conn, k kind) {
 	response := make(chan raft.RPCResponse, 1)
 	var bodies *bodypack.Window
 	if k == kindAppendPacked {
-		bodies = new(bodypack.Window)
+		bodies = &bodypack.Window{Tally: s.network.options.Budget.OpenTally(budget.ReceivedBodies)}
+		defer bodies.Tally.Close()
 	}
 	for {
 		m, err := in.unpack(bodies)
@@ -239,6 +241,7 @@ func (p *appendPipeline) Consumer() <-chan raft.AppendFuture { return p.answers 
 // Close implements raft.AppendPipeline. It also ends a concurrent AppendEntries.
 func (p *appendPipeline) Close() error {
 	p.end()
+	p.packer.close()
 	defer p.reader.Wait()
 	return closeQuietly(p.conn)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // A connection of kindAppendPacked leaves out of entries the bodies that it has carried shortly before
@@ -37,6 +38,13 @@ func leaderField(m *raft.AppendEntriesRequest) *[]byte {
 type appendPacker struct {
 	find   BodyFinder
 	packer bodypack.Packer
+}
+
+// close gives the memory of the window back to the budget. p may be nil, and in use.
+func (p *appendPacker) close() {
+	if p != nil {
+		p.packer.Window.Tally.Close()
+	}
 }
 
 // request sends m, which it does not change. A nil p is for the other kinds of connection.
@@ -105,7 +113,12 @@ func (s *raftStream) dialPacked(node string) (net.Conn, *appendPacker, error) {
 		return nil, nil, ErrWithdrawn
 	}
 	c, err := s.dialGroup(node, kindAppendPacked)
-	return c, &appendPacker{find: (*newFinder)()}, err
+	if err != nil {
+		return nil, nil, err
+	}
+	p := &appendPacker{find: (*newFinder)()}
+	p.packer.Window.Tally = s.network.options.Budget.OpenTally(budget.SentBodies)
+	return c, p, nil
 }
 
 // dialGroup opens a connection for entries. It logs nothing, because an older release may refuse k.
@@ -182,9 +195,13 @@ func (s *raftStream) catchUp(node string, m *raft.AppendEntriesRequest, answer *
 }
 
 // swapCatchUp replaces the idle connection to a node, and returns the former one. Both may be nil.
+// A closed transport keeps none, and returns c.
 func (s *raftStream) swapCatchUp(node string, c *catchUpConn) *catchUpConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.closed {
+		return c
+	}
 	former := s.catchUps[node]
 	delete(s.catchUps, node)
 	if c != nil {
@@ -196,6 +213,7 @@ func (s *raftStream) swapCatchUp(node string, c *catchUpConn) *catchUpConn {
 // discard closes c, which may be nil.
 func (c *catchUpConn) discard() {
 	if c != nil {
+		c.packer.close()
 		_ = c.Close() // nobody waits for an answer on it
 	}
 }

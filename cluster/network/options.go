@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
 )
 
@@ -41,6 +42,9 @@ type Options struct {
 	// connections without TLS.
 	FormerSecret []byte
 	TLSOptional  bool
+
+	// Budget counts and bounds the bodies that packed connections remember. It may be nil.
+	Budget *budget.Budget
 
 	// Machine opens the sockets.
 	Machine machine.Machine

@@ -169,6 +169,9 @@ func (s *raftStream) Close() error {
 		return nil
 	}
 	s.closed = true
+	for _, c := range s.catchUps {
+		c.packer.close()
+	}
 	conns := s.conns
 	s.conns = map[*conn]struct{}{}
 	s.mu.Unlock()

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
@@ -102,6 +103,10 @@ type Options struct {
 	SharesBodies func() bool
 	// PacksTransfers is the like for packed transfers, which leave no trace on a disk.
 	PacksTransfers func() bool
+	// FitsWindows is the like for transfers whose windows are fitted to Budget.
+	FitsWindows func() bool
+	// Budget counts the bodies that transfers remember. It may be nil.
+	Budget *budget.Budget
 	// commitTimeout is how often a leader resends the commit index to followers that are caught up;
 	// the default is 1 s.
 	commitTimeout time.Duration
@@ -284,7 +289,7 @@ func (g *Group) open() error {
 	g.member.reopen = sync.OnceFunc(func() { o.OnReopen(g) })
 	g.member.pressure.tooLong = func() bool { return g.log.Span() >= spanPressed*o.KeepLog/4 }
 	snapshots.member, snapshots.cutAt, g.snapshots = g.member, g.cutAt, snapshots
-	snapshots.packs = o.PacksTransfers
+	snapshots.packs, snapshots.window = o.PacksTransfers, g.transferWindow
 	if err := g.member.sweep(o.Stored); err != nil {
 		return err
 	}
@@ -314,7 +319,7 @@ func (g *Group) open() error {
 	if packing, ok := o.Transport.(packingTransport); ok && !o.Streams {
 		packing.SetBodyFinder(g.newFinder)
 	}
-	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.lag, g.full)
+	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.lag, g.full, o.Budget)
 	g.transport.fork = g.fork
 	if !o.Streams { // whose readers may wait at any member
 		g.transport.followers = &followers{members: g.transport.Members, ownSync: g.member.lag.SyncTime, failed: g.full}

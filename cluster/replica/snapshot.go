@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -36,6 +37,8 @@ type snapshots struct {
 	cutAt func(*state) uint64
 	// packs is Options.PacksTransfers.
 	packs func() bool
+	// window is Group.transferWindow.
+	window func() bodypack.Window
 
 	mu   tasks.Mutex
 	name string // of the current file; empty if there is none
@@ -246,7 +249,7 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta := metaOf(state, idOwn)
 	out := newOutgoing(s.member, state)
 	if len(out.blocks) > 0 && s.packs() {
-		out.pack()
+		out.pack(s.window())
 	}
 	meta.Size = out.size
 	if s.member.streams != nil { // it has no blocks, so it need not hold up compaction

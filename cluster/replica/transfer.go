@@ -29,7 +29,7 @@ const (
 // parseTransferHead returns the length of the encoded state, and whether the transfer is packed.
 func parseTransferHead(b []byte) (length int64, packed bool) {
 	n := binary.LittleEndian.Uint64(b)
-	return int64(n &^ packedFlag), n&packedFlag != 0
+	return int64(n & (1<<halvingsAt - 1)), n&packedFlag != 0
 }
 
 // queueBlock is a block and its queue.
@@ -75,12 +75,12 @@ func newOutgoing(m *member, s *state) *outgoing {
 }
 
 // pack makes the transfer a packed one. It must precede Read, which then returns at most size bytes.
-func (o *outgoing) pack() {
-	binary.LittleEndian.PutUint64(o.rest, binary.LittleEndian.Uint64(o.rest)|packedFlag)
+func (o *outgoing) pack(window bodypack.Window) {
+	binary.LittleEndian.PutUint64(o.rest, binary.LittleEndian.Uint64(o.rest)|packedBits(window.Limit))
 	for _, b := range o.blocks {
 		o.size += packedHead + bodypack.MaxMarksLen(int64(b.desc.Size))
 	}
-	o.packer = newPacker(o.blocks)
+	o.packer = newPacker(o.blocks, window)
 }
 
 // errClosing aborts transfers, for which Raft's shutdown would wait indefinitely.
@@ -134,6 +134,9 @@ func (o *outgoing) deleted(b queueBlock) bool {
 func (o *outgoing) Close() error {
 	if o.closed != nil && len(o.rest) == 0 && o.sent == len(o.blocks) {
 		o.closed()
+	}
+	if o.packer != nil {
+		o.packer.bodies.Window.Tally.Close()
 	}
 	o.m.copying.RUnlock()
 	return nil

@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/store/journal/disktest"
 )
@@ -76,6 +78,10 @@ func TestCatchingUpSendsASharedBodyOnce(t *testing.T) {
 
 // packedTransfer returns the wire form and the announced size of a transfer of these blocks.
 func packedTransfer(t *testing.T, ops []*block.Op) (wire []byte, size int64) {
+	return packedWith(t, ops, bodypack.Window{Limit: windowBytes})
+}
+
+func packedWith(t *testing.T, ops []*block.Op, window bodypack.Window) (wire []byte, size int64) {
 	store := newNodeStore(disktest.New())
 	from := &member{state: newState(), store: store}
 	var e encoder
@@ -89,7 +95,7 @@ func packedTransfer(t *testing.T, ops []*block.Op) (wire []byte, size int64) {
 		store.now[storeKey{op.Queue, storeDesc(d.Base, d.Count, d.Size)}] = op.Records
 	}
 	out := newOutgoing(from, from.state)
-	out.pack()
+	out.pack(window)
 	wire, err := io.ReadAll(out)
 	must(t, err)
 	return wire, out.size
@@ -99,8 +105,40 @@ func packedTransfer(t *testing.T, ops []*block.Op) (wire []byte, size int64) {
 func receivePacked(wire []byte, size int64) (*nodeStore, error) {
 	store := newNodeStore(disktest.New())
 	to := &member{state: newState(), store: store, room: anyRoom, lag: raftlag.New(raftlag.Options{})}
-	_, err := to.receive(newUnpacker(endless(wire), size))
+	_, err := to.receive(newUnpacker(endless(wire), size, nil))
 	return store, err
+}
+
+func TestTransferWindowFitsTheMemory(t *testing.T) {
+	t.Parallel()
+	const messages, size = 48, 64 << 10
+	var ops []*block.Op
+	for queue := range uint64(2) {
+		for id := range messages {
+			ops = append(ops, putCopies(1+queue, 0, id, id+1, size))
+		}
+	}
+	for fits, want := range map[bool]int64{true: 2 << 20, false: messages * size} {
+		sender, receiver := budget.New(77<<20, budget.Patience), budget.New(77<<20, budget.Patience)
+		g := &Group{opts: Options{Budget: sender, FitsWindows: func() bool { return fits }}}
+		wire, announced := packedWith(t, ops, g.transferWindow())
+		if copies := len(wire) / (messages * size); copies != 1 {
+			t.Errorf("fits %v: each body was sent %d times", fits, copies)
+		}
+		if !fits && wire[transferHead-1] != packedFlag>>halvingsAt {
+			t.Errorf("an older node cannot read the head %x", wire[:transferHead])
+		}
+		var most int64
+		u := newUnpacker(endless(wire), announced, receiver.OpenTally(budget.Transfers))
+		for left := announced; left > 0; {
+			n, err := u.Read(make([]byte, size))
+			must(t, err)
+			left, most = left-int64(n), max(most, receiver.Used(budget.Transfers))
+		}
+		if sent := sender.Used(budget.Transfers); sent != want || most != want || receiver.Input() != 0 {
+			t.Errorf("fits %v: the ends held %d and %d bytes, want %d; %d are left", fits, sent, most, want, receiver.Input())
+		}
+	}
 }
 
 func TestPackedTransfer(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // unpacker puts the bodies back into a packed transfer (transfer_pack.go), and pads the marks.
@@ -21,8 +22,9 @@ type unpacker struct {
 	err      error // sticky, because Raft tries to drain a failed snapshot
 }
 
-func newUnpacker(wire io.Reader, size int64) *unpacker {
-	return &unpacker{wire: wire, left: size, window: bodypack.Window{Limit: windowBytes}}
+// newUnpacker returns a reader that closes tally at the end of the transfer, to which Raft always reads.
+func newUnpacker(wire io.Reader, size int64, tally *budget.Tally) *unpacker {
+	return &unpacker{wire: wire, left: size, window: bodypack.Window{Tally: tally}}
 }
 
 func (u *unpacker) Read(b []byte) (n int, err error) {
@@ -45,6 +47,9 @@ func (u *unpacker) Read(b []byte) (n int, err error) {
 		u.verbatim -= int64(n)
 	}
 	u.left -= int64(n)
+	if u.left <= 0 || u.err != nil {
+		u.window.Tally.Close()
+	}
 	return n, u.err
 }
 
@@ -68,7 +73,7 @@ func (u *unpacker) readHead() error {
 	}
 	u.verbatim = u.left - transferHead
 	if length, packed := parseTransferHead(u.rest); packed {
-		u.verbatim = length
+		u.verbatim, u.window.Limit = length, windowLimit(u.rest)
 	}
 	return nil
 }

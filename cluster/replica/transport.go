@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/raftpulse"
@@ -29,10 +30,11 @@ type transport struct {
 	followers *followers      // may be nil
 }
 
-func newTransport(inner raft.Transport, unfit func() error, admit func(*raft.RPC) bool, lag *raftlag.Log, full chan struct{}) transport {
+func newTransport(inner raft.Transport, unfit func() error, admit func(*raft.RPC) bool, lag *raftlag.Log, full chan struct{},
+	memory *budget.Budget) transport {
 	unpackAndAdmit := func(rpc *raft.RPC) bool {
 		if m, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
-			rpc.Reader = newUnpacker(rpc.Reader, m.Size) // first: a refusal must find the end too
+			rpc.Reader = newUnpacker(rpc.Reader, m.Size, memory.OpenTally(budget.Transfers)) // first: a refusal must find the end too
 		}
 		return admit(rpc)
 	}

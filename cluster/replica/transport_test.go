@@ -18,7 +18,7 @@ func TestCommitIndexIsCapped(t *testing.T) {
 		_, from := raft.NewInmemTransport("a")
 		_, to := raft.NewInmemTransport("b")
 		from.Connect("b", to)
-		sender := newTransport(from, func() error { return nil }, nil, raftlag.New(raftlag.Options{}), nil)
+		sender := newTransport(from, func() error { return nil }, nil, raftlag.New(raftlag.Options{}), nil, nil)
 		defer func() { must(t, sender.Close()) }()
 		if _, ok := any(sender).(raft.WithPreVote); !ok || !sender.CanPreVote() {
 			t.Error("members cannot ask who would vote for them")
@@ -53,7 +53,7 @@ func TestUnfitMemberSendsNothing(t *testing.T) {
 	_, to := raft.NewInmemTransport("b")
 	from.Connect("b", to)
 	full := errors.New("disk full")
-	sender := newTransport(from, func() error { return full }, nil, raftlag.New(raftlag.Options{}), nil)
+	sender := newTransport(from, func() error { return full }, nil, raftlag.New(raftlag.Options{}), nil, nil)
 	defer func() { must(t, sender.Close()) }()
 	if err := sender.AppendEntries("b", "b", &raft.AppendEntriesRequest{}, new(raft.AppendEntriesResponse)); !errors.Is(err, full) {
 		t.Errorf("a heartbeat of a leader with a full disk: %v", err)

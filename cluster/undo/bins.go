@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -46,6 +47,8 @@ type Options struct {
 	HasRoom func(vhost string) bool
 	// TrayBytes returns the memory for unroutable messages that are not stored yet.
 	TrayBytes func() int64
+	// Budget counts that memory. It may be nil.
+	Budget *budget.Budget
 }
 
 // Bins is a node's access to all bins.
@@ -75,7 +78,8 @@ const maxBatches = 8
 
 // New returns Bins. It creates and starts nothing.
 func New(store *records.Store, o Options) *Bins {
-	return &Bins{opts: o, store: store, turns: slots.Pool{Size: slots.SizeFor(maxBatches)}}
+	return &Bins{opts: o, store: store, turns: slots.Pool{Size: slots.SizeFor(maxBatches)},
+		trays: trays{tally: o.Budget.OpenTally(budget.Unroutable)}}
 }
 
 // Totals returns how many messages this node has stored, has restored, and has had to give up early.

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/losses"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -34,6 +35,8 @@ var errNoVHost = errors.New("the vhost was deleted")
 
 // trays holds the unroutable messages of a node.
 type trays struct {
+	tally *budget.Tally // of bytes
+
 	mu      sync.Mutex // guards the rest, and all that changes in a tray
 	byName  map[trayName]*tray
 	bytes   int64
@@ -115,6 +118,7 @@ func (all *trays) open(name trayName) *tray {
 func (all *trays) charge(t *tray, bytes int64) {
 	t.bytes += bytes
 	all.bytes += bytes
+	all.tally.Set(all.bytes)
 	all.byVHost[t.vhost] += bytes
 	if all.byVHost[t.vhost] == 0 {
 		delete(all.byVHost, t.vhost)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // stray passes messages to an exchange in the vhost of n. It reuses their memory, as a publisher does.
@@ -35,6 +36,7 @@ func TestUnroutableMessagesWaitWithinTheirShare(t *testing.T) {
 		pass(time.Minute)
 		w.stray(a, "flood", "x")
 		w.equal("within the limit", w.trays.bytes < w.opts.TrayBytes(), true)
+		w.equal("charged", w.opts.Budget.Used(budget.Unroutable), w.trays.bytes)
 		w.equal("waiting", w.Waiting(modest.is, time.Now())[0].Messages, 2)
 
 		write(w, &w.down, false)
@@ -45,6 +47,7 @@ func TestUnroutableMessagesWaitWithinTheirShare(t *testing.T) {
 		kept, _, missed := w.Totals()
 		w.equal("kept or missed", kept+missed, 2104)
 		w.equal("memory", fmt.Sprint(w.trays.bytes, w.trays.byName, w.trays.byVHost), "0 map[] map[]")
+		w.equal("charged", w.opts.Budget.Input(), 0)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/tasks"
 	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -54,6 +55,7 @@ func inWorld(t *testing.T, test func(*world)) {
 			CatchUp:    context.Context.Err,
 			OnRestored: func(_ Name, _ string, _ time.Time, n uint64) { w.reported += n },
 			Allowances: func() map[string]int64 { return read(w, &w.allowances) },
+			Budget:     budget.New(4<<20, budget.Patience),
 			TrayBytes:  func() int64 { return 1 << 20 },
 			Leads:      func() bool { return true },
 		})

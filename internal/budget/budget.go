@@ -20,16 +20,27 @@ const (
 	InFlight                // input that no queue has taken yet
 	Held                    // messages that wait for a quota or a full queue
 	Links                   // messages from other brokers
+
+	// The node makes these copies of messages for itself, so no client waits for them.
+	SentBodies     // remembered by the sending ends of connections between nodes
+	ReceivedBodies // the like at the receiving ends, as much as the senders decide
+	Transfers      // the like at both ends of the transfer of a snapshot; the share is for each
+	Unroutable     // messages that undo has yet to store
 	uses
 )
 
+// firstCopy is the first use that is no input.
+const firstCopy = SentBodies
+
 // String returns the name that operators see.
 func (u Use) String() string {
-	return [uses]string{"handshakes", "arriving", "transactions", "unpacking", "requests", "in_flight", "held", "links"}[u]
+	return [uses]string{"handshakes", "arriving", "transactions", "unpacking", "requests", "in_flight", "held", "links",
+		"sent_bodies", "received_bodies", "transfers", "unroutable"}[u]
 }
 
 // parts holds the divisors of the memory limit. The uses from Arriving to Requests share one part.
-var parts = [uses]int64{Handshakes: 16, Arriving: 4, Transactions: 4, Unpacking: 4, Requests: 4, InFlight: 8, Held: 8, Links: 8}
+var parts = [uses]int64{Handshakes: 16, Arriving: 4, Transactions: 4, Unpacking: 4, Requests: 4, InFlight: 8, Held: 8, Links: 8,
+	SentBodies: 32, ReceivedBodies: 32, Transfers: 32, Unroutable: 4}
 
 const (
 	// Allowance is how many bytes an account gets without ever waiting, after the login.
@@ -50,7 +61,8 @@ type Budget struct {
 	spare   atomic.Int64 // see SetSpare
 	memory  atomic.Int64
 	used    [uses]atomic.Int64
-	aside   atomic.Int64 // see Account.SetAside
+	tallies [uses]atomic.Int64 // those that hold bytes
+	aside   atomic.Int64       // see Account.SetAside
 	evicted atomic.Uint64
 	// Strangers have a pool of their own, so that they cannot delay users.
 	strangers, users pool
@@ -100,7 +112,8 @@ func (b *Budget) Contended() bool { return b.users.waiting.Load() > 0 }
 
 // Stats is a snapshot of a Budget.
 type Stats struct {
-	Bytes   map[string]uint64 // by Use.String
+	Bytes   map[string]uint64 // of input, by Use.String
+	Copies  map[string]uint64 // the like for the other uses
 	Total   uint64            // of Bytes
 	Waiting int               // reservations
 	Evicted uint64            // accounts, since the start
@@ -108,10 +121,14 @@ type Stats struct {
 
 // Stats returns who holds what.
 func (b *Budget) Stats() Stats {
-	s := Stats{Bytes: make(map[string]uint64, uses), Evicted: b.evicted.Load()}
+	s := Stats{Bytes: make(map[string]uint64), Copies: make(map[string]uint64), Evicted: b.evicted.Load()}
 	s.Waiting = int(b.users.waiting.Load() + b.strangers.waiting.Load())
 	for u := range uses {
 		n := uint64(b.Used(u))
+		if u >= firstCopy {
+			s.Copies[u.String()] = n
+			continue
+		}
 		s.Bytes[u.String()] = n
 		s.Total += n
 	}

@@ -13,6 +13,7 @@
 //
 // A complete message cannot wait for memory, because it has some already. Its later stages are only
 // counted ([Budget.Count]), and the readers that feed a stage stop while it is [Budget.Full].
+// Windows and caches of messages count their bytes with a [Tally].
 //
 // All methods are safe for concurrent use. The package calls no other code with a lock held.
 package budget

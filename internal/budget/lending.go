@@ -11,8 +11,11 @@ func (b *Budget) SetSpare(bytes int64) {
 }
 
 // Input returns the bytes of all uses.
-func (b *Budget) Input() (n int64) {
-	for u := range uses {
+func (b *Budget) Input() int64 { return b.usedFrom(0) }
+
+// usedFrom returns the bytes of first and all later uses.
+func (b *Budget) usedFrom(first Use) (n int64) {
+	for u := first; u < uses; u++ {
 		n += b.Used(u)
 	}
 	return n
@@ -24,7 +27,7 @@ func (p *pool) bounds() (large, all int64) {
 	half := b.Share(p.use) / 2
 	// While the queues are behind, more input would only wait in memory instead of in the sockets.
 	if large = half; p == &b.users && !b.Full(InFlight) {
-		spare := b.spare.Load() - b.Output.Used() - b.Used(InFlight) - b.Used(Held) - b.Used(Links) - b.Aside()
+		spare := b.spare.Load() - b.Output.Used() - b.usedFrom(InFlight) - b.Aside()
 		large = max(half, min(spare, b.Memory()/3))
 	}
 	return large, large + half

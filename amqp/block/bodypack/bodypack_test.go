@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/budget"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -79,6 +80,36 @@ func TestBodyCrossesOnceUntilTheLinkIsIdle(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSenderKeepsBothEndsWithinItsShare(t *testing.T) {
+	t.Parallel()
+	const bodies, copies, share = 100, 10, 5 * size
+	memory := budget.New(32*share, budget.Patience)
+	var l link
+	l.from.Window.Tally, l.to.Tally = memory.OpenTally(budget.SentBodies), memory.OpenTally(budget.ReceivedBodies)
+	send := func(data []byte) (carried int) {
+		for range copies {
+			if l.from.Expire() {
+				l.to.Clear()
+			}
+			carried += l.carry(t, data, Find(data))
+		}
+		return carried
+	}
+	carried := 0
+	for id := range bodies {
+		carried += send(record(block.Copied, id, size))
+		if held := memory.Used(budget.ReceivedBodies); held == 0 || held > share || held != memory.Used(budget.SentBodies) {
+			t.Fatalf("the ends hold %d and %d bytes, want up to %d at each", memory.Used(budget.SentBodies), held, share)
+		}
+	}
+	if carried > bodies*size*3/2 {
+		t.Errorf("%d bodies took the bytes of %d", bodies, carried/size)
+	}
+	if got := send(record(block.Copied, 0, 2*share)) / (2 * share); got > 2 {
+		t.Errorf("a body beyond the share was carried %d times", got)
+	}
 }
 
 func TestUnsharedBodiesCostNothing(t *testing.T) {

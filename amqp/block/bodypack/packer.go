@@ -80,13 +80,24 @@ func (p *Packer) add(hash uint64, body []byte) {
 	}
 }
 
-// Expire frees a window that was not used for IdleTime, and reports whether it did. The receiver
-// should then call Window.Clear, before it unpacks anything that is packed later.
+// Expire frees a window that was not used for IdleTime, or that takes too much of the node's memory, and
+// reports whether it did. The receiver should then call Window.Clear, before it unpacks anything that is
+// packed later. The sender thus bounds both ends, at the price of carrying some bodies once more. A
+// single body stays whatever its size, because each of its copies would have to be carried otherwise.
 func (p *Packer) Expire() bool {
-	if p.sent == nil || time.Since(p.used) < IdleTime {
+	if p.sent == nil {
 		return false
 	}
+	excessive := len(p.Window.bodies) > 1 && p.Window.Tally.Excessive()
+	if !excessive && time.Since(p.used) < IdleTime {
+		return false
+	}
+	p.Clear()
+	return true
+}
+
+// Clear frees the window in any case. The receiver should follow as after Expire.
+func (p *Packer) Clear() {
 	p.Window.Clear()
 	p.sent = nil
-	return true
 }

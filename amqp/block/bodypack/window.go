@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // DefaultLimit is the size in bytes of the window of a lasting connection. It is part of their protocols.
@@ -22,6 +23,8 @@ var ErrMarks = errors.New("a reference to a shared body makes no sense")
 type Window struct {
 	// Limit bounds the bytes of the bodies, but the newest stays whatever its size. 0 is DefaultLimit.
 	Limit int
+	// Tally counts those bytes. It may be nil, and its owner closes it.
+	Tally *budget.Tally
 
 	borrows bool
 	bodies  [][]byte // oldest first
@@ -51,10 +54,14 @@ func (w *Window) Add(body []byte) {
 	}
 	w.bodies = append(w.bodies, body)
 	w.added++
+	w.Tally.Set(int64(w.bytes))
 }
 
 // Clear frees the bodies; see Packer.Expire.
-func (w *Window) Clear() { w.bodies, w.bytes = nil, 0 }
+func (w *Window) Clear() {
+	w.bodies, w.bytes = nil, 0
+	w.Tally.Set(0)
+}
 
 // newest returns the nth newest body, from 1, or nil. It is valid until the next Add.
 func (w *Window) newest(n uint64) []byte {

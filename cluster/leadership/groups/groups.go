@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -70,6 +71,8 @@ type Options struct {
 	// AwaitClients returns a function that waits until the clients of a queue have re-attached, if
 	// the queue has just entered its group. Otherwise it returns nil.
 	AwaitClients func(id uint64) func()
+	// Budget is as in replica.Options.
+	Budget *budget.Budget
 	// CallTimeout bounds each metadata proposal made while a queue leaves its group.
 	CallTimeout time.Duration
 	Logger      *slog.Logger

@@ -137,6 +137,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
 		Absent: g.absent, Away: g.unreached,
 		OnDamage: g.noteDamage, SharesBodies: g.sharesBodies, PacksTransfers: g.packsTransfers,
+		Budget: g.opts.Budget, FitsWindows: g.fitsWindows,
 		Segments: g.segmentDisk(p.id), Room: g.storeRoom(), DiskAlarm: g.diskAlarm, Volume: g.opts.Volume,
 		KeepLog: g.opts.Machine.ShortLogs.Keep, SegmentSize: g.opts.Machine.ShortLogs.Segment,
 		OnReplaceable: func(m *replica.Group) {

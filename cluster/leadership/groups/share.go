@@ -12,3 +12,8 @@ func (g *Groups) sharesBodies() bool { return upgrade.SharedBodies.In(g.opts.Clu
 func (g *Groups) packsTransfers() bool {
 	return g.opts.Cluster.Meta().State().Knows(meta.FeaturePacking)
 }
+
+// fitsWindows implements replica.Options.FitsWindows.
+func (g *Groups) fitsWindows() bool {
+	return g.opts.Cluster.Meta().State().Knows(meta.FeatureSmallWindows)
+}

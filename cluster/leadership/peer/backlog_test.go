@@ -15,7 +15,7 @@ func TestBacklog(t *testing.T) {
 	u := newUser(t, l, "user")
 	h := u.queue(1)
 	const size = 16 << 10 // a message
-	flow := &budget{}
+	flow := &flowBudget{}
 	next := uint64(0)
 	send := func() {
 		publish(h, next, next+1, size, false, flow)

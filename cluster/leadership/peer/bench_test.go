@@ -83,7 +83,7 @@ func publishDeliverAck(b *testing.B, h queue.Handle, size int) {
 	for range size {
 		one.Append(rec(1, 16, false))
 	}
-	flow := &budget{}
+	flow := &flowBudget{}
 	b.ReportAllocs()
 	b.ResetTimer()
 	began := cputime.Used()

@@ -2,8 +2,10 @@ package peer
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block/bodypack"
+	"github.com/brokerd/brokerd/internal/budget"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -12,12 +14,53 @@ import (
 // content.
 type sentBodies struct {
 	recent recentBodies
+	tally  *budget.Tally // of recent
+	used   time.Time     // when the last tail was sent
 	packer bodypack.Packer
+}
+
+// open counts the bodies in memory, which may be nil, until close.
+func (b *sentBodies) open(memory *budget.Budget) {
+	b.tally, b.packer.Window.Tally = memory.OpenTally(budget.SentBodies), memory.OpenTally(budget.SentBodies)
+}
+
+// close may run while the writer is still at work.
+func (b *sentBodies) close() {
+	b.tally.Close()
+	b.packer.Window.Tally.Close()
+}
+
+// expire forgets the bodies by the rules of Packer.Expire, and reports whether the next frame must tell
+// the receiver to do the same. Before clearingProtocol, both ends keep the recent tails for good.
+func (b *sentBodies) expire(protocol uint32) bool {
+	expired := b.packer.Expire()
+	if protocol < clearingProtocol || b.recent[0] == nil {
+		return expired
+	}
+	excessive := b.recent[1] != nil && b.tally.Excessive()
+	if !expired && !excessive && time.Since(b.used) < bodypack.IdleTime {
+		return false
+	}
+	b.packer.Clear()
+	b.recent = recentBodies{}
+	b.tally.Set(0)
+	return true
+}
+
+// sendTail is recentBodies.send.
+func (b *sentBodies) sendTail(body []byte) (tail []byte, again uint32) {
+	if len(body) == 0 {
+		return nil, 0
+	}
+	tail, again = b.recent.send(body)
+	b.used = time.Now()
+	b.tally.Set(b.recent.bytes())
+	return tail, again
 }
 
 // packPublish removes the bodies from p that the other node has.
 func (b *sentBodies) packPublish(p *peerv1.Publish, protocol uint32) {
-	p.Tail, p.TailAgain = b.recent.send(p.Tail)
+	p.Tail, p.TailAgain = b.sendTail(p.Tail)
 	if protocol >= packingProtocol {
 		p.Marks, p.TailMarks = b.pack(&p.Records, &p.Tail, p.Count)
 	}
@@ -25,7 +68,7 @@ func (b *sentBodies) packPublish(p *peerv1.Publish, protocol uint32) {
 
 // packDeliver is the like for a delivery.
 func (b *sentBodies) packDeliver(d *peerv1.Deliver, protocol uint32) {
-	d.Tail, d.TailAgain = b.recent.send(d.Tail)
+	d.Tail, d.TailAgain = b.sendTail(d.Tail)
 	if protocol >= packingProtocol {
 		d.Marks, d.TailMarks = b.pack(&d.Records, &d.Tail, d.Count)
 	}
@@ -44,10 +87,40 @@ func (b *sentBodies) pack(records, tail *[]byte, count uint32) (marks, tailMarks
 // receivedBodies is the other end of sentBodies.
 type receivedBodies struct {
 	recent recentBodies
+	tally  *budget.Tally // of recent
 	window bodypack.Window
 }
 
-// unpack puts back the bodies that were recognized by their content. It precedes recent.received.
+// open counts the bodies in memory, which may be nil, until close.
+func (b *receivedBodies) open(memory *budget.Budget) {
+	b.tally, b.window.Tally = memory.OpenTally(budget.ReceivedBodies), memory.OpenTally(budget.ReceivedBodies)
+}
+
+// close may run while the reader is still at work.
+func (b *receivedBodies) close() {
+	b.tally.Close()
+	b.window.Tally.Close()
+}
+
+// clear follows sentBodies.expire.
+func (b *receivedBodies) clear(protocol uint32) {
+	b.window.Clear()
+	if protocol >= clearingProtocol {
+		b.recent = recentBodies{}
+		b.tally.Set(0)
+	}
+}
+
+// receiveTail is recentBodies.received.
+func (b *receivedBodies) receiveTail(tail []byte, again uint32) ([]byte, error) {
+	body, err := b.recent.received(tail, again)
+	if len(tail) > 0 {
+		b.tally.Set(b.recent.bytes())
+	}
+	return body, err
+}
+
+// unpack puts back the bodies that were recognized by their content. It precedes receiveTail.
 func (b *receivedBodies) unpack(records, tail *[]byte, marks, tailMarks []byte) (err error) {
 	if len(marks)+len(tailMarks) == 0 {
 		return nil
@@ -98,4 +171,11 @@ func (r *recentBodies) add(body []byte) {
 		copy(r[1:], r[:])
 		r[0] = body
 	}
+}
+
+func (r *recentBodies) bytes() (n int64) {
+	for _, b := range r {
+		n += int64(len(b))
+	}
+	return n
 }

@@ -1,10 +1,15 @@
 package peer
 
 import (
+	"bytes"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/block/bodypack"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -23,6 +28,43 @@ func TestRecentBodiesAgree(t *testing.T) {
 		if got, err := receiver.received(sender.send(body)); err != nil || string(got) != string(body) {
 			t.Fatalf("got %q, %v; want %q", got, err, body)
 		}
+	}
+}
+
+// TestTailsAreForgottenAtBothEnds sleeps on fake time.
+func TestTailsAreForgottenAtBothEnds(t *testing.T) {
+	const size = 64 << 10
+	for version, want := range map[uint32][2]int64{packingProtocol: {4 * size, 4 * size}, clearingProtocol: {2 * size, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			memory := budget.New(32*2*size, budget.Patience)
+			var sender sentBodies
+			var receiver receivedBodies
+			sender.open(memory)
+			receiver.open(memory)
+			frame := func(body []byte) int64 {
+				if sender.expire(version) {
+					receiver.clear(version)
+				}
+				if got, err := receiver.receiveTail(sender.sendTail(body)); err != nil || !bytes.Equal(got, body) {
+					t.Fatalf("protocol %d: a body has changed; error %v", version, err)
+				}
+				return memory.Used(budget.ReceivedBodies)
+			}
+			var most int64
+			for i := range byte(10) {
+				body := bytes.Repeat([]byte{i}, size)
+				most = max(most, frame(body), frame(body))
+			}
+			time.Sleep(bodypack.IdleTime)
+			if got := [2]int64{most, frame(nil)}; got != want {
+				t.Errorf("protocol %d: the receiver holds %v bytes when busy and when idle, want %v", version, got, want)
+			}
+			sender.close()
+			receiver.close()
+			if memory.Input() != 0 {
+				t.Errorf("protocol %d: %d bytes stay charged", version, memory.Input())
+			}
+		})
 	}
 }
 

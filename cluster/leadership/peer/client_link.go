@@ -90,6 +90,8 @@ func (s *clientLink) serve(ctx context.Context) error {
 	close(s.over)
 	s.connector.current.CompareAndSwap(s, nil) // last, so that Cancel knows what to wait for
 	wg.Wait()
+	s.bodies.close()
+	s.writer.bodies.close()
 	return err
 }
 

@@ -14,10 +14,11 @@ import (
 
 // The range of supported protocol versions. A link uses the highest that both nodes support.
 const (
-	oldestProtocol  = 1 // see legacy.go
-	sharingProtocol = 3 // see recentBodies
-	packingProtocol = 4 // see sentBodies
-	protocol        = 4
+	oldestProtocol   = 1 // see legacy.go
+	sharingProtocol  = 3 // see recentBodies
+	packingProtocol  = 4 // see sentBodies
+	clearingProtocol = 5 // see sentBodies.expire
+	protocol         = 5
 )
 
 // failureOf returns the wire code for err.

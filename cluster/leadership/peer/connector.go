@@ -110,7 +110,10 @@ func open(ctx context.Context, k *connector) (*clientLink, error) {
 		_ = conn.Close()
 		return nil, err
 	}
-	return newClientLink(k, s, welcome), nil
+	link := newClientLink(k, s, welcome)
+	link.bodies.open(k.links.opts.Budget)
+	link.writer.bodies.open(k.links.opts.Budget)
+	return link, nil
 }
 
 // greet sends Hello and returns the protocol version in the Welcome.

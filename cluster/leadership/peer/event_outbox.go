@@ -408,7 +408,7 @@ func (w *eventWriter) send(m *peerv1.LinkResponse, wait bool) error {
 	if len(w.seq.late) > 0 {
 		w.out = w.seq.round(w.out)
 	}
-	m.ClearBodies = w.bodies.packer.Expire()
+	m.ClearBodies = w.bodies.expire(w.o.s.protocol)
 	for _, e := range w.out {
 		if d := e.Deliver; d != nil && w.o.s.protocol >= sharingProtocol {
 			w.bodies.packDeliver(d, w.o.s.protocol)

@@ -29,7 +29,7 @@ func TestOrder(t *testing.T) {
 			c.NoAck = noAck
 			c.consume(t)
 			const each, publishers = 20000, 3
-			flow := &budget{}
+			flow := &flowBudget{}
 			for p := range uint64(publishers) {
 				go func() {
 					r := rand.New(rand.NewPCG(1, p))
@@ -326,7 +326,7 @@ func TestBehindOverLink(t *testing.T) {
 	h := newUser(t, l, "user").queue(1)
 	newSink(h, 0).consume(t)
 	for _, behind := range []bool{true, false} {
-		flow := &budget{}
+		flow := &flowBudget{}
 		testwait.Until(t, fmt.Sprintf("behind is %v", behind), func() bool {
 			_, answered := publish(h, 0, 1000, 16, false, flow)
 			<-answered

@@ -48,7 +48,7 @@ func TestPublishConsumeAck(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1, Durable: true})
 	h := newUser(t, l, "user").queue(1)
-	flow := &budget{}
+	flow := &flowBudget{}
 	for i := range uint64(100) {
 		b, answered := publish(h, i*10, i*10+10, 16, i%2 == 0, flow)
 		if i == 99 {

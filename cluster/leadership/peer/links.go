@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -32,6 +33,8 @@ type Options struct {
 	// MaxAge returns the max-age of a stream in milliseconds, 0 for none. It must not block, and returns
 	// false if it would have to. It may be nil.
 	MaxAge func(stream uint64) (millis int64, ok bool)
+	// Budget counts and bounds the bodies that links remember. It may be nil.
+	Budget *budget.Budget
 	// Clock is the time of the node. Nil means the system clock.
 	Clock *clock.Clock
 }

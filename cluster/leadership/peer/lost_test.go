@@ -35,7 +35,7 @@ func TestLostLink(t *testing.T) {
 				t.Fatalf("get: %v, %v, %v; want message 5", ids(p), ok, err)
 			}
 			old := u.links.current(leaderName)
-			flow := &budget{}
+			flow := &flowBudget{}
 			if how == "silent" {
 				u.proxy.Stall()
 			} else {

@@ -34,7 +34,7 @@ func (s *clientLink) read() error {
 			s.arrived(int(m.Read), true)
 		}
 		if m.ClearBodies {
-			s.bodies.window.Clear()
+			s.bodies.clear(s.protocol)
 		}
 		err = s.events(m.Events)
 		if small {
@@ -167,7 +167,7 @@ func (s *clientLink) piece(d *peerv1.Deliver) (queue.Piece, error) {
 	}
 	tail, err := s.asm.body(d.Tail, d.TailBefore)
 	if err == nil && !d.TailBefore {
-		tail, err = s.bodies.recent.received(tail, d.TailAgain)
+		tail, err = s.bodies.receiveTail(tail, d.TailAgain)
 	}
 	if err == nil && d.Count == 0 {
 		err = fmt.Errorf("a delivery of no records to consumer %d", d.Consumer)

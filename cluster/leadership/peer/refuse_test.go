@@ -65,7 +65,7 @@ func TestSourceIsRefused(t *testing.T) {
 	q := l.declare(queue.Options{ID: 1})
 	h := newUser(t, l, "user").queue(1)
 	done := make(chan struct{})
-	flow := &budget{}
+	flow := &flowBudget{}
 	b := &queue.Batch{First: 4, Last: 4, Complete: func(*queue.Batch) { close(done) }}
 	p := &queue.Publication{Batch: b, Flow: flow, SenderRetains: true, Source: []*block.Op{{}}}
 	p.Block.Append(rec(1, 16, true))

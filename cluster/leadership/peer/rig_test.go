@@ -255,34 +255,34 @@ func ids(p queue.Piece) (list []uint64) {
 	return list
 }
 
-// budget counts the bytes that were published and not given back.
-type budget struct {
+// flowBudget counts the bytes that were published and not given back.
+type flowBudget struct {
 	mu     sync.Mutex
 	n      int
 	behind bool // see queue.Flow
 }
 
-func (f *budget) add(n int) {
+func (f *flowBudget) add(n int) {
 	f.mu.Lock()
 	f.n += n
 	f.mu.Unlock()
 }
 
-func (f *budget) Done(n int) { f.add(-n) }
+func (f *flowBudget) Done(n int) { f.add(-n) }
 
-func (f *budget) Behind(behind bool) {
+func (f *flowBudget) Behind(behind bool) {
 	f.mu.Lock()
 	f.behind = behind
 	f.mu.Unlock()
 }
 
-func (f *budget) isBehind() bool {
+func (f *flowBudget) isBehind() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.behind
 }
 
-func (f *budget) left() int {
+func (f *flowBudget) left() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.n
@@ -290,7 +290,7 @@ func (f *budget) left() int {
 
 // publish gives the messages [from, to) as one block; answered is closed when the batch is
 // complete.
-func publish(h queue.Handle, from, to uint64, size int, persistent bool, flow *budget) (b *queue.Batch, answered chan struct{}) {
+func publish(h queue.Handle, from, to uint64, size int, persistent bool, flow *flowBudget) (b *queue.Batch, answered chan struct{}) {
 	answered = make(chan struct{})
 	b = &queue.Batch{First: from, Last: to - 1, Complete: func(*queue.Batch) { close(answered) }}
 	p := &queue.Publication{Batch: b}

@@ -60,12 +60,16 @@ func newServerLink(v *Service, node string, version uint32, framer *framer) *ser
 		consuming: make(map[uint64]chan struct{}), abandoning: make(map[uint64]chan struct{})}
 	s.ctx, s.stop = context.WithCancel(v.ctx)
 	s.out = newEventOutbox(s)
+	s.bodies.open(v.opts.Budget)
+	s.out.w.bodies.open(v.opts.Budget)
 	return s
 }
 
 // serve runs the link until the connection breaks or stop is called. It then calls giveBack.
 func (s *serverLink) serve() error {
 	defer s.stop()
+	defer s.bodies.close()
+	defer s.out.w.bodies.close()
 	s.out.push(outgoing{event: &peerv1.Event{Welcome: &peerv1.Welcome{Protocol: s.protocol}}})
 	failed := make(chan error, 2)
 	s.svc.work.Go(func() { failed <- s.read() }) // ends when the connection is closed
@@ -149,7 +153,7 @@ func (s *serverLink) handle(m *peerv1.LinkRequest, small bool) error {
 		return errEnded
 	}
 	if m.ClearBodies {
-		s.bodies.window.Clear()
+		s.bodies.clear(s.protocol)
 	}
 	for _, o := range m.Operations {
 		if err := s.operate(o, small && len(m.Operations) <= inlineOperations); err != nil {
@@ -172,7 +176,7 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 		}
 		tail, err := s.asm.body(m.Tail, m.TailBefore)
 		if err == nil && !m.TailBefore {
-			tail, err = s.bodies.recent.received(tail, m.TailAgain)
+			tail, err = s.bodies.receiveTail(tail, m.TailAgain)
 		}
 		if err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/share"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
@@ -56,6 +57,8 @@ type ServiceOptions struct {
 	OnUnreceived  func(queue uint64, messages int)
 	// Share returns where the large deliveries of a queue count. It must not block, and may be nil.
 	Share func(queue uint64) share.Holding
+	// Budget counts and bounds the bodies that links remember. It may be nil.
+	Budget *budget.Budget
 	// Clock is the time of the node. Nil means the system clock.
 	Clock *clock.Clock
 }

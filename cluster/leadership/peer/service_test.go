@@ -183,7 +183,7 @@ func TestDropped(t *testing.T) {
 	if _, err := q.PrepareDelete(false, false); err != nil {
 		t.Fatal(err)
 	}
-	flow := &budget{}
+	flow := &flowBudget{}
 	b, answered := publish(h, 0, 5, 16, false, flow)
 	failed := make(chan error)
 	go func() { _, err := h.Purge(); failed <- err }()

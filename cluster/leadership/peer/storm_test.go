@@ -25,7 +25,7 @@ type storm struct {
 	// is in flight to others is lost.
 	cutting bool
 	work    sync.WaitGroup
-	flow    budget
+	flow    flowBudget
 	purged  atomic.Int64
 	lost    atomic.Bool // a purge whose answer was lost
 

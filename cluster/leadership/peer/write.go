@@ -287,7 +287,7 @@ func (w *operationWriter) send(wait bool) error {
 	for _, d := range drafts {
 		w.whole = append(w.whole, d.op.Publish.Records)
 	}
-	m := &peerv1.LinkRequest{Operations: w.out, ClearBodies: w.bodies.packer.Expire()}
+	m := &peerv1.LinkRequest{Operations: w.out, ClearBodies: w.bodies.expire(w.s.protocol)}
 	for _, o := range w.out {
 		if p := o.Publish; p != nil && w.s.protocol >= sharingProtocol {
 			w.bodies.packPublish(p, w.s.protocol)
