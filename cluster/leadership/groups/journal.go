@@ -42,7 +42,7 @@ func (g *Groups) openJournal(quiet bool) error {
 		return fmt.Errorf("groups: %w", err)
 	}
 	o := journal.Options{Disk: disk, Quiet: quiet, LastRun: lastRun, Logger: g.opts.Logger, Sizes: g.journalSizes,
-		FileSize: g.opts.Machine.JournalFileSize, Cache: g.opts.Machine.ShortLogs.Cache, Unfilled: g.opts.Machine.ShortLogs.Unfilled}
+		FileSize: g.opts.Machine.JournalFileSize, Cache: g.logCache(), Unfilled: g.opts.Machine.ShortLogs.Unfilled}
 	if hasOnlyCopy(s, g.node) {
 		o.BeforeCut = g.keepDamaged
 	}
@@ -187,6 +187,15 @@ func (g *Groups) Full() error {
 		}
 	}
 	return nil
+}
+
+// logCache returns journal.Options.Cache. A node has several logs, so a small one caches less of each.
+// At the least memory limit that is still two entries of the largest size.
+func (g *Groups) logCache() int64 {
+	if short := g.opts.Machine.ShortLogs.Cache; short != 0 || g.opts.Budget == nil {
+		return short
+	}
+	return min(g.opts.Budget.Memory()/64, 4<<20)
 }
 
 // Stalled is [journal.Journal.Stalled] for this node's journal.
