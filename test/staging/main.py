@@ -13,6 +13,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import deployment  # noqa: F401 (it registers its event)
 import disasters  # noqa: F401 (it registers its events)
 import packages
 import report

@@ -8,7 +8,9 @@ import org.springframework.amqp.core.AnonymousQueue;
 import org.springframework.amqp.core.BindingBuilder;
 import org.springframework.amqp.core.Declarables;
 import org.springframework.amqp.core.DirectExchange;
+import org.springframework.amqp.core.FanoutExchange;
 import org.springframework.amqp.core.Queue;
+import org.springframework.amqp.core.QueueBuilder;
 import org.springframework.amqp.rabbit.annotation.EnableRabbit;
 import org.springframework.amqp.rabbit.annotation.RabbitListener;
 import org.springframework.amqp.rabbit.config.SimpleRabbitListenerContainerFactory;
@@ -18,10 +20,17 @@ import org.springframework.amqp.rabbit.core.RabbitAdmin;
 import org.springframework.amqp.rabbit.core.RabbitTemplate;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.messaging.handler.annotation.Header;
 
-/** Spring AMQP: workers, RPC, and a subscriber with a temporary queue. */
+/**
+ * Spring AMQP: workers, RPC, and a subscriber with a temporary queue. With RELEASE=next, the workers'
+ * queues have a TTL and a dead-letter exchange, and the application also does the jobs that expire.
+ */
 @EnableRabbit
 public class SpringApp {
+    static final String RELEASE = System.getenv().getOrDefault("RELEASE", "first");
+    static final boolean NEXT = RELEASE.equals("next");
+
     public static void main(String[] args) {
         var context = new AnnotationConfigApplicationContext(SpringApp.class);
         var rabbit = new RabbitTemplate(context.getBean(CachingConnectionFactory.class));
@@ -50,6 +59,7 @@ public class SpringApp {
         var connections = new CachingConnectionFactory(URI.create(System.getenv("BROKER_URL")));
         connections.getRabbitConnectionFactory().useSslProtocol(SSLContext.getDefault());
         connections.setPublisherConfirmType(CachingConnectionFactory.ConfirmType.CORRELATED);
+        connections.setConnectionNameStrategy(factory -> "spring-" + RELEASE);
         return connections;
     }
 
@@ -73,10 +83,27 @@ public class SpringApp {
     @Bean
     Declarables topology(Queue temporary) {
         return new Declarables(
-                new Queue("spring.classic", true, false, false, Map.of("x-queue-type", "classic")),
-                new Queue("spring.quorum", true, false, false, Map.of("x-queue-type", "quorum")),
+                jobs("classic"),
+                jobs("quorum"),
                 new Queue("spring.echo", true, false, false, Map.of("x-queue-type", "quorum")),
                 BindingBuilder.bind(temporary).to(new DirectExchange("amq.direct")).with("spring"));
+    }
+
+    static Queue jobs(String type) {
+        var queue = QueueBuilder.durable("spring." + type).withArgument("x-queue-type", type);
+        return (NEXT ? queue.ttl(5000).deadLetterExchange("spring.expired") : queue).build();
+    }
+
+    @Bean
+    Declarables deadLetters() {
+        var exchange = new FanoutExchange("spring.expired");
+        var queue = QueueBuilder.durable("spring.expired").quorum().build();
+        return NEXT ? new Declarables(exchange, queue, BindingBuilder.bind(queue).to(exchange)) : new Declarables();
+    }
+
+    @RabbitListener(queues = "spring.expired", autoStartup = "#{systemEnvironment['RELEASE'] == 'next'}")
+    void workLate(String job, @Header("x-first-death-reason") String reason) {
+        System.out.println(reason + ", and done " + job);
     }
 
     @RabbitListener(queues = "spring.classic")
