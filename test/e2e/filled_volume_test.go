@@ -83,8 +83,6 @@ func backlog(t *testing.T, b *broker, queue, kind string, n int) {
 
 // publish returns when all publishers are blocked, and then ends them. It counts their nacks.
 func (f flood) publish(t *testing.T, nodes []*member) (nacks int64) {
-	body := make([]byte, f.body)
-	_, _ = rand.Read(body) // it never fails
 	var blocked, nacked atomic.Int64
 	var running sync.WaitGroup
 	var conns []*amqp.Connection
@@ -109,7 +107,8 @@ func (f flood) publish(t *testing.T, nodes []*member) (nacks int64) {
 			}
 		})
 		running.Go(func() {
-			for {
+			for body := make([]byte, f.body); ; {
+				_, _ = rand.Read(body[:16]) // or the store would keep one body for all; it never fails
 				select {
 				case slots <- struct{}{}:
 				case <-closed:
