@@ -153,7 +153,9 @@ func TestAlteredIsLikeDeclared(t *testing.T) {
 		}
 		compare := func(altered, declared string) {
 			t.Helper()
-			running := func(name string) *policy.Settings { return n.engines.get(n.State().Queue("/", name).ID).settings.Load() }
+			running := func(name string) *policy.Settings {
+				return n.engines.get(n.State().Queue("/", name).ID).settings.Load()
+			}
 			if got, want := running(altered), running(declared); !got.Equal(*want) {
 				t.Errorf("%s runs with\n%+v, but %s with\n%+v", altered, got, declared, want)
 			}

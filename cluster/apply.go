@@ -87,6 +87,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			} else {
 				b.applyQueue(e, c.Deleted())
 			}
+			if c.Created() && !e.Hidden() && e.Type != meta.TypeStore {
+				b.leaders.StartReplicated(e)
+			}
 			if b.followSettings(new, c); e.Hidden() {
 				continue // it has no routes and counts for no limit
 			}
@@ -119,8 +122,12 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	if new.Upgraded(old) {
 		b.usage.chargeState(new)
 	}
+	var engines map[string][]*engine
+	if len(affected) > 0 {
+		engines = b.engines.byVHost()
+	}
 	for vhost, matters := range affected {
-		b.policies.reconfigure(new, b.engines.all(), vhost, matters)
+		b.policies.reconfigure(new, engines[vhost], vhost, matters)
 		b.routes.applyPolicies(new, vhost, matters)
 	}
 	if newRoles {
@@ -208,9 +215,9 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 
 // reconfigureAll applies the compiled policies to all engines.
 func (b *Broker) reconfigureAll(s *meta.State) {
-	queues := b.engines.all()
+	engines := b.engines.byVHost()
 	for v := range s.VHosts() {
-		b.policies.reconfigure(s, queues, v.Name, everything)
+		b.policies.reconfigure(s, engines[v.Name], v.Name, everything)
 	}
 }
 

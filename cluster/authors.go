@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/routing"
 )
 
 // Authors decides with whose rights shovels and upstreams run. They are parameters that the cluster
@@ -28,7 +29,19 @@ type Authors struct {
 type (
 	authorKey   struct{}
 	holdBackKey struct{}
+	topologyKey struct{}
 )
+
+// Topology is what a link is checked against. The Broker is the current one.
+type Topology interface {
+	State() *meta.State
+	Routes(vhost string) *routing.VHost
+}
+
+// WithTopology returns a context in which Authorize checks links against t.
+func WithTopology(ctx context.Context, t Topology) context.Context {
+	return context.WithValue(ctx, topologyKey{}, t)
+}
 
 // WithAuthor returns a context in which PutParameter enables shovels and upstreams for a. Without
 // an author it stores them disabled.
@@ -44,8 +57,8 @@ func HoldBack(ctx context.Context) context.Context {
 
 // CheckParameters makes PutParameter record the author of a component's parameters, and refuse
 // those for which check returns an error, which should be an *ArgumentError. check may clear the
-// author, to have the parameter stored disabled.
-func (au *Authors) CheckParameters(component string, check func(*meta.Parameter) error) {
+// author, to have the parameter stored disabled. Its Topology is nil for the current one.
+func (au *Authors) CheckParameters(component string, check func(*meta.Parameter, Topology) error) {
 	au.checks.Store(component, check)
 }
 
@@ -66,7 +79,8 @@ func (au *Authors) Authorize(ctx context.Context, p *meta.Parameter) error {
 	if p.Author, _ = ctx.Value(authorKey{}).(meta.Author); !p.Enabled() {
 		return nil
 	}
-	err := check.(func(*meta.Parameter) error)(p)
+	topology, _ := ctx.Value(topologyKey{}).(Topology)
+	err := check.(func(*meta.Parameter, Topology) error)(p, topology)
 	if err != nil || au.cluster.State().Require(meta.FeatureJobs) != nil {
 		p.Author = meta.Author{}
 	}

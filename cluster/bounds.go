@@ -56,6 +56,12 @@ func (c *creations) reserve(ctx context.Context, limit int, count func() int, fu
 	}
 }
 
+// exceed reports whether the objects and the reservations together are beyond a limit.
+func (c *creations) exceed(limit int, count func() int) bool {
+	reserved := int(c.inFlight.Load()) // first, as in reserve
+	return limit >= 0 && count()+reserved > limit
+}
+
 // reserveQueue is usage.declareQueue with the Bounds too.
 func (a *Access) reserveQueue(ctx context.Context, r resource, kind string) (done func(), _ error) {
 	b := a.broker
@@ -69,7 +75,7 @@ func (a *Access) reserveQueue(ctx context.Context, r resource, kind string) (don
 	inCluster, err := b.newQueues.reserve(ctx, l.Queues, func() int { return a.State().NumQueues() }, func() error {
 		return errObjectLimit("cannot declare queue '%s': queue limit in cluster (%d) is reached", r.name, l.Queues)
 	})
-	if err != nil || a.draft != nil { // see Draft.reserveQueues
+	if err != nil || a.draft != nil { // see Draft.reserve
 		return inCluster, err
 	}
 	inVHost, err := b.usage.declareQueue(ctx, r)

@@ -30,6 +30,7 @@ type Draft struct {
 	// effect and strictEffect are the same digest, without and with the new objects.
 	effect, strictEffect meta.Effect
 	compiled             map[string]*policies // of next, by vhost; see policiesOf
+	redirected           *[]*meta.Queue       // caches Redirected
 	shortOfMemory        *string              // caches vhostWithoutRoom
 }
 

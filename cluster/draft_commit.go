@@ -102,6 +102,16 @@ func (d *Draft) vhostWithoutRoom() string {
 	return *d.shortOfMemory
 }
 
+// CheckVersion returns meta.ErrTooNew if a node, or a hold of the upgrade, rules out one of the changes.
+func (d *Draft) CheckVersion() error {
+	for _, c := range d.commands {
+		if err := d.base.Permits(c.command); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Commit makes the changes of the draft, for the actor of ctx. They are one change unless Stepwise says
 // otherwise; see draft_steps.go for the order of the steps. After an error, partial reports whether some
 // of those have been taken. The caller supplies the guards of undo, and calls Finish after a success.
@@ -109,16 +119,17 @@ func (d *Draft) Commit(ctx context.Context, o CommitOptions) (partial bool, err 
 	if len(d.commands) == 0 {
 		return false, nil
 	}
-	for _, c := range d.commands {
-		if err := d.broker.State().Permits(c.command); err != nil {
-			return false, err
-		}
+	if err := d.CheckVersion(); err != nil {
+		return false, err
 	}
-	release, err := d.reserveQueues()
+	if o.OnlyIdle && len(d.Redirected()) > 0 {
+		return d.commitRedirecting(ctx, o)
+	}
+	release, err := d.reserve()
+	defer release()
 	if err != nil {
 		return false, err
 	}
-	defer release()
 	if err := d.declareGroups(ctx); err != nil {
 		return false, classify(err)
 	}
@@ -134,7 +145,7 @@ func (d *Draft) Commit(ctx context.Context, o CommitOptions) (partial bool, err 
 
 func (d *Draft) commitSteps(ctx context.Context, o CommitOptions) (partial bool, err error) {
 	for _, part := range d.steps() {
-		if err := d.checkRoom(part); err != nil {
+		if err := d.checkRoom(ctx, part); err != nil {
 			return partial, err
 		}
 		if err := d.commitPart(ctx, part, nil, o); err != nil {
@@ -145,42 +156,74 @@ func (d *Draft) commitSteps(ctx context.Context, o CommitOptions) (partial bool,
 	return false, nil
 }
 
-// checkRoom fails if a step creates an exchange, a queue or a binding in a vhost that has used up its
-// share of memory. A new draft then says which objects are refused.
-func (d *Draft) checkRoom(part []drafted) error {
+// checkRoom fails if a step needs memory in a vhost that has used up its share. A new draft then says
+// which objects are refused.
+func (d *Draft) checkRoom(ctx context.Context, part []drafted) error {
 	for _, c := range part {
-		vhost, _ := bytesOf(c.changes[0].After)
-		if meta.OfTopology(c.command) && c.changes[0].Created() && !d.broker.hasObjectRoom(vhost) {
+		first := c.changes[0]
+		vhost, _ := bytesOf(first.After)
+		full := meta.OfTopology(c.command) && first.Created() && !d.broker.hasObjectRoom(vhost)
+		if full || (isSetting(c.command) && checkShare(ctx, d.broker, vhost, first.After) != nil) {
 			return fmt.Errorf("%w: "+shareUsedUp, ErrOutdated, vhost)
 		}
 	}
 	return nil
 }
 
-// reserveQueues keeps the limits on the queues of vhosts beside other drafts and declarations. The caller
-// has checked them against the draft's base.
-func (d *Draft) reserveQueues() (release func(), _ error) {
-	added := map[string]int{}
+// isSetting reports whether c stores a policy or a parameter of a vhost, whose size has no small bound.
+func isSetting(c meta.Command) bool {
+	switch c := c.(type) {
+	case meta.PutPolicy:
+		return true
+	case meta.PutParameter:
+		return c.Parameter.VHost != "" && c.Parameter.Component != VHostLimitsComponent
+	}
+	return false
+}
+
+// reserve keeps the limits on queues and exchanges beside other drafts and declarations. They have been
+// checked against the draft's base. The caller calls release, also after an error.
+func (d *Draft) reserve() (release func(), _ error) {
+	b, queuesIn := d.broker, map[string]int{}
+	var queues, exchanges int // that the Bounds apply to
 	for _, c := range d.commands {
-		if declare, ok := c.command.(meta.DeclareQueue); ok {
-			added[declare.Queue.VHost]++
+		switch c := c.command.(type) {
+		case meta.DeclareQueue:
+			queuesIn[c.Queue.VHost]++
+			if c.Queue.VHost != b.opts.OwnVHost {
+				queues++
+			}
+		case meta.DeclareExchange:
+			if c.Exchange.VHost != b.opts.OwnVHost {
+				exchanges++
+			}
 		}
 	}
+	b.newQueues.inFlight.Add(int64(queues))
+	b.newExchanges.inFlight.Add(int64(exchanges))
 	reserved := map[string]int{}
 	release = func() {
+		b.newQueues.inFlight.Add(-int64(queues))
+		b.newExchanges.inFlight.Add(-int64(exchanges))
 		for vhost, n := range reserved {
-			d.broker.usage.declared(vhost, n)
+			b.usage.declared(vhost, n)
 		}
 	}
-	for vhost, n := range added {
+	if b.opts.Bounds != nil {
+		bounds := b.opts.Bounds()
+		if (queues > 0 && b.newQueues.exceed(bounds.Queues, func() int { return b.State().NumQueues() })) ||
+			(exchanges > 0 && b.newExchanges.exceed(bounds.Exchanges, func() int { return b.State().NumExchanges() })) {
+			return release, fmt.Errorf("%w: a limit of the cluster is reached", ErrOutdated)
+		}
+	}
+	for vhost, n := range queuesIn {
 		before := d.base.Parameter(vhost, VHostLimitsComponent, VHostLimitsName)
 		after := d.State().Parameter(vhost, VHostLimitsComponent, VHostLimitsName)
 		if before == nil || after == nil || !bytes.Equal(before.Value, after.Value) {
 			continue // there is no limit, or an administrator sets it with these queues
 		}
-		if !d.broker.usage.declareQueues(vhost, n) {
-			release()
-			return nil, fmt.Errorf("%w: the queue limit in vhost '%s' is reached", ErrOutdated, vhost)
+		if !b.usage.declareQueues(vhost, n) {
+			return release, fmt.Errorf("%w: the queue limit in vhost '%s' is reached", ErrOutdated, vhost)
 		}
 		reserved[vhost] = n
 	}
@@ -214,7 +257,7 @@ func (d *Draft) declareGroups(ctx context.Context) error {
 
 // commitPart commits commands as one, or else side by side. effect may be nil.
 func (d *Draft) commitPart(ctx context.Context, part []drafted, effect *meta.Effect, o CommitOptions) error {
-	doom, err := d.prepareDeletions(ctx, part, o.OnlyIdle)
+	doom, err := d.prepareDeletions(ctx, part, o)
 	if err == nil {
 		err = d.propose(ctx, part, effect, doom.held)
 	}

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -119,21 +121,23 @@ func (d doomed) of(changes []meta.Change) doomed {
 // deletions are the queues that one step of a draft deletes. As for deleter.delete, they are paused from
 // their count until the commit.
 type deletions struct {
-	broker   *Broker
-	onlyIdle bool
-	unlock   []func()
+	broker       *Broker
+	onlyIdle     bool
+	mayBeRefused bool // the commit has further conditions
+	unlock       []func()
 
 	mu         sync.Mutex // guards the rest while they are being paused
 	held       doomed
 	paused     []queue.Handle
 	leaderless []*meta.Queue
+	ended      bool
 }
 
 // prepareDeletions pauses and counts the queues that part deletes. The caller calls end, also after an
 // error.
-func (d *Draft) prepareDeletions(ctx context.Context, part []drafted, onlyIdle bool) (*deletions, error) {
-	b := d.broker
-	p := &deletions{broker: b, onlyIdle: onlyIdle, held: doomed{}}
+func (d *Draft) prepareDeletions(ctx context.Context, part []drafted, o CommitOptions) (*deletions, error) {
+	b, onlyIdle := d.broker, o.OnlyIdle
+	p := &deletions{broker: b, onlyIdle: onlyIdle, mayBeRefused: o.Strict || len(part) > 1, held: doomed{}}
 	named, cascaded := d.deletedQueues(part)
 	if onlyIdle {
 		named, cascaded = append(named, cascaded...), nil
@@ -143,7 +147,7 @@ func (d *Draft) prepareDeletions(ctx context.Context, part []drafted, onlyIdle b
 	for _, q := range named {
 		p.unlock = append(p.unlock, b.engines.lockDelete(q.ID))
 	}
-	if err := forEach(named, func(q *meta.Queue) error { return p.pause(ctx, q) }); err != nil {
+	if err := forEach(named, func(q *meta.Queue) error { return p.pauseInTime(ctx, q) }); err != nil {
 		return p, err
 	}
 	if onlyIdle {
@@ -152,8 +156,33 @@ func (d *Draft) prepareDeletions(ctx context.Context, part []drafted, onlyIdle b
 	return p, b.cluster.NotifyStandby(ctx, meta.QueueLost, p.leaderless...)
 }
 
+// pauseTime bounds the wait for one pause, which may itself wait five seconds for dead letters.
+const pauseTime = 8 * time.Second
+
+// pauseInTime gives up on a queue that another deletion has paused. That may be waiting for one of ours.
+func (p *deletions) pauseInTime(ctx context.Context, q *meta.Queue) error {
+	done := make(chan error, 1)
+	go func() { done <- p.pause(ctx, q) }()                 // it ends with the other deletion, or with the engine
+	timer := time.NewTimer(pauseTime + rand.N(time.Second)) // so that only one of the two gives up
+	defer timer.Stop()
+	select {
+	case err := <-done:
+		return err
+	case <-timer.C:
+		return fmt.Errorf("%w: somebody else is deleting queue '%s'", ErrOutdated, q.Name)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 func (p *deletions) pause(ctx context.Context, q *meta.Queue) error {
 	h := p.broker.engines.handle(q)
+	// On a tight disk, the pause purges the queue to make room for its dead letters.
+	if p.mayBeRefused && len(p.broker.cluster.TightDisks()) > 0 {
+		if s, err := h.Status(); err == nil && s.DeadLetters > 0 && s.Ready > 0 {
+			return errPrecondition("%s has dead letters that wait for disk space; delete it by itself", resource{kindQueue, q.Name, q.VHost})
+		}
+	}
 	_, held, err := p.broker.records.prepareDelete(ctx, q, h, false, false)
 	// A replicated queue may never get a leader again, and must still be deletable.
 	leaderless := errors.Is(err, queue.ErrUnavailable) && q.Group != 0 && !p.onlyIdle
@@ -165,6 +194,12 @@ func (p *deletions) pause(ctx context.Context, q *meta.Queue) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.ended {
+		if !leaderless {
+			h.Resume()
+		}
+		return nil
+	}
 	p.held[q.ID] = held
 	if leaderless {
 		p.leaderless = append(p.leaderless, q)
@@ -177,6 +212,9 @@ func (p *deletions) pause(ctx context.Context, q *meta.Queue) error {
 // end lets the queues go on unless the commit has succeeded. If a late commit could still delete queues
 // that were found idle, they stay paused until the node knows the outcome.
 func (p *deletions) end(outcome error) {
+	p.mu.Lock()
+	p.ended = true
+	p.mu.Unlock()
 	for _, unlock := range p.unlock {
 		unlock()
 	}

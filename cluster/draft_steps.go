@@ -69,9 +69,11 @@ func (d *Draft) steps() (parts [][]drafted) {
 	slices.SortStableFunc(list, func(a, b ranked) int { return a.rank.compare(b.rank) })
 
 	// A transaction keeps the order of its commands, so only single proposals need a step for each rank.
-	transacts := d.transacts()
-	together := func(a, b rank, size int) bool {
-		switch {
+	transacts, short := d.transacts(), d.vhostWithoutRoom() != ""
+	together := func(last, next ranked, size int) bool {
+		switch a, b := last.rank, next.rank; {
+		case short && isSetting(last.command): // the share is checked before each step
+			return false
 		case !transacts:
 			return a == b && size < sideBySide
 		case a.phase == setLimits || b.phase == setLimits:
@@ -82,7 +84,7 @@ func (d *Draft) steps() (parts [][]drafted) {
 	var part []drafted
 	for i, c := range list {
 		part = append(part, c.drafted)
-		if i+1 == len(list) || !together(c.rank, list[i+1].rank, len(part)) {
+		if i+1 == len(list) || !together(c, list[i+1], len(part)) {
 			parts, part = append(parts, fitting(part)...), nil
 		}
 	}
@@ -120,6 +122,9 @@ func (d *Draft) rankOf(c drafted, heights *routeHeights) rank {
 		return rank{phase: addRoutes, order: heights.ofBinding(&command.Binding), level: 1}
 	case meta.PutParameter:
 		if d.broker.authors.Authored(command.Parameter.Component) {
+			if !command.Parameter.Enabled() {
+				return rank{phase: addLinks, order: 1} // it may replace one that a later check has refused
+			}
 			return rank{phase: addLinks} // they would declare the queues in their own way
 		}
 		return rank{phase: setParameters}

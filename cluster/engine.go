@@ -219,6 +219,15 @@ func (s engines) all() (all []*engine) {
 	return all
 }
 
+// byVHost returns all by their vhosts.
+func (s engines) byVHost() map[string][]*engine {
+	groups := map[string][]*engine{}
+	for _, e := range s.all() {
+		groups[e.def.VHost] = append(groups[e.def.VHost], e)
+	}
+	return groups
+}
+
 // handle returns this node's handle to q, wherever q is led.
 func (s engines) handle(q *meta.Queue) queue.Handle { return s.leaders.Handle(q) }
 

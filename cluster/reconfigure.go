@@ -38,28 +38,32 @@ func (p *policies) reconfigure(s *meta.State, queues []*engine, vhost string, ma
 	}
 }
 
-// finish stores next in table, and applies the settings. An engine learns of a new limit last, so the
-// limit finds its dead-letter route.
+// finish stores next in table, and applies the settings. An engine learns of them last, so a new limit
+// finds its dead-letter route. Until then, what it drops by an old limit takes the old route.
 func (r *reconfiguration) finish(table *routing.Table, next *routing.Snapshot) {
+	outgoing := make(map[*engine]*configuration, len(*r))
 	for e := range *r {
-		e.outgoing.Store(&configuration{e.settings.Load(), table.Load()})
+		if e.stream == nil {
+			outgoing[e] = &configuration{e.settings.Load(), table.Load()}
+			e.outgoing.Store(outgoing[e])
+		}
 	}
 	table.Store(next)
 	for e, set := range *r {
 		e.settings.Store(set)
-		e.outgoing.Store(nil)
 		if e.stream != nil {
 			e.stream.Configure(streamSettings(set))
-		} else {
-			e.queue.Configure(engineSettings(e.def, set))
+			continue
 		}
+		old := outgoing[e]
+		e.queue.Reconfigure(engineSettings(e.def, set), func() { e.outgoing.CompareAndSwap(old, nil) })
 	}
 	*r = nil
 }
 
 // configuration returns the engine's settings, and routes that go with them. It takes no lock.
 //
-// finish sets outgoing, stores the routes, stores the settings, and clears outgoing, in this order. If
+// finish sets outgoing, stores the routes and stores the settings, and then the engine clears outgoing. If
 // outgoing is nil here, finish has either not begun, and both values are old, or it has ended. Then the
 // settings are either new, and so are the routes loaded after them, or they differ on the second look.
 func (e *engine) configuration(table *routing.Table) (*policy.Settings, *routing.Snapshot) {

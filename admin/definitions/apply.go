@@ -209,10 +209,19 @@ func (a *application) review() error {
 	if a.o.Terms.refusesConflicts() && len(a.report.Conflicts) > 0 && !a.o.DryRun {
 		return refuseConflicts(a.report.Conflicts)
 	}
+	if a.o.Terms.refusesConflicts() && !a.o.Compare {
+		if err := a.draft.CheckVersion(); err != nil {
+			return err
+		}
+	}
 	// This comes before the commit's own check, which would pause the queues that are in use.
 	if a.onlyIdle() && !a.o.Compare {
 		if err := a.draft.CheckIdle(); err != nil {
 			return err
+		}
+		for _, q := range a.draft.Redirected() {
+			a.report.Warnings = append(a.report.Warnings, &Problem{Field: string(Queues), Value: quote(q.Name),
+				Text: "loses its bindings with the change, and is deleted a moment later unless a message was still on its way to it"})
 		}
 	}
 	if a.o.Review == nil {
@@ -239,7 +248,7 @@ func (a *application) finish(ctx context.Context) error {
 	if !a.strict() {
 		a.findLateConflicts(ctx)
 	}
-	if err := errors.Join(a.draft.Finish(ctx), a.reviewLinks(ctx)); err != nil {
+	if err := errors.Join(a.enableLinks(context.WithoutCancel(ctx)), a.draft.Finish(ctx)); err != nil {
 		return &UnfinishedError{err, "all else was applied"}
 	}
 	return nil

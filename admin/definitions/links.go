@@ -2,13 +2,13 @@ package definitions
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	rules "github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/routing"
 )
 
 // restriction keeps an exported shovel or upstream from gaining the rights of the administrator who
@@ -88,30 +88,51 @@ func (a *application) putParameter(ctx context.Context, step *Step, i *parameter
 	return err
 }
 
-// reviewLinks checks the links of a committed plan again, and warns of those that do not start. Their
-// checks see only the running cluster, and the plan may have created their authors, or a route by which
-// one feeds itself.
-func (a *application) reviewLinks(ctx context.Context) (refused error) {
+// setsLink returns the shovel or upstream that a step sets, or nil.
+func (a *application) setsLink(step *Step) *parameter {
+	if i, ok := step.item.(*parameter); ok && step.sets("value") && a.b.Authors().Authored(i.Component) {
+		return i
+	}
+	return nil
+}
+
+// checkLinkRoutes checks the links of a complete draft against its routes, by which one could feed itself.
+func (a *application) checkLinkRoutes(ctx context.Context) error {
+	ctx = cluster.WithTopology(ctx, a.coming())
+	for n := range a.report.Plan {
+		step := &a.report.Plan[n]
+		if i := a.setsLink(step); i != nil {
+			checked := i.Parameter
+			if a.b.Authors().Authorize(a.authored(ctx, i), &checked) == nil {
+				continue
+			}
+			if err := a.putParameter(ctx, step, i); err != nil { // it stores the link disabled, or refuses it
+				return step.failed(err)
+			}
+		}
+	}
+	return nil
+}
+
+// enableLinks starts the links of a committed plan that were waiting for it to create their authors, and
+// warns of those that stay disabled.
+func (a *application) enableLinks(ctx context.Context) error {
 	authors := a.b.Authors()
 	for n := range a.report.Plan {
 		step := &a.report.Plan[n]
-		i, ok := step.item.(*parameter)
-		if !ok || !step.sets("value") || !authors.Authored(i.Component) {
+		i := a.setsLink(step)
+		if i == nil {
 			continue
 		}
 		stored := a.b.State().Parameter(i.VHost, i.Component, i.Name)
-		if stored == nil || !bytes.Equal(stored.Value, i.Value) {
-			continue // somebody else has changed it since
+		if stored == nil || stored.Enabled() || !bytes.Equal(stored.Value, i.Value) {
+			continue
 		}
-		checked, as, why := *stored, a.authored(ctx, i), ""
-		if err := authors.Authorize(as, &checked); err != nil {
-			as, why = cluster.HoldBack(ctx), err.Error()+"; "
-			if !a.keepsInvalid(i, err) {
-				refused = cmp.Or(refused, step.failed(fmt.Errorf("%w; it is stored disabled", err)))
-			}
-		}
-		if checked.Enabled() != stored.Enabled() {
-			if _, err := a.b.Admin().PutParameter(as, *stored); err != nil {
+		checked, why := *stored, ""
+		if err := authors.Authorize(a.authored(ctx, i), &checked); err != nil {
+			why = err.Error() + "; "
+		} else if checked.Enabled() {
+			if _, err := a.b.Admin().PutParameter(a.authored(ctx, i), *stored); err != nil {
 				return step.failed(err)
 			}
 		}
@@ -119,5 +140,25 @@ func (a *application) reviewLinks(ctx context.Context) (refused error) {
 			a.report.Warnings = append(a.report.Warnings, &Problem{Position: i.where().position(), Field: i.path(), Text: why + disabled})
 		}
 	}
-	return refused
+	return nil
+}
+
+// comingTopology is the cluster.Topology of a complete draft. It compiles routes when they are asked for.
+type comingTopology struct {
+	state  *meta.State
+	rules  rules.Rules
+	routes map[string]*routing.VHost
+}
+
+func (a *application) coming() *comingTopology {
+	return &comingTopology{a.draft.State(), a.b.PolicyRules(a.before), map[string]*routing.VHost{}}
+}
+
+func (t *comingTopology) State() *meta.State { return t.state }
+
+func (t *comingTopology) Routes(vhost string) *routing.VHost {
+	if _, ok := t.routes[vhost]; !ok {
+		t.routes[vhost] = routesIn(t.state, vhost, t.rules)
+	}
+	return t.routes[vhost]
 }

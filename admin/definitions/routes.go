@@ -65,20 +65,7 @@ func (d *Definitions) HasRoutes() bool { return len(d.routes) > 0 }
 func (d *Definitions) CheckRoutes(after *meta.State, rules clusterpolicy.Rules) error {
 	var wrong problems
 	for vhost, routes := range d.routesByVHost {
-		var v *routing.VHost
-		if after.VHost(vhost) != nil {
-			t := topology{
-				exchanges: slices.DeleteFunc(slices.Collect(after.ExchangesIn(vhost)), func(x *meta.Exchange) bool { return federation.IsOwn(x.Arguments) }),
-				bindings:  slices.Collect(after.BindingsIn(vhost)),
-				policies:  clusterpolicy.Of(after, vhost).Under(rules),
-			}
-			for q := range after.QueuesIn(vhost) {
-				if !ownQueue(q) {
-					t.queues = append(t.queues, q)
-				}
-			}
-			v = t.compile(vhost)
-		}
+		v := routesIn(after, vhost, rules)
 		for _, r := range routes {
 			if problem := r.verify(v); problem != nil {
 				wrong.add(problem)
@@ -86,6 +73,25 @@ func (d *Definitions) CheckRoutes(after *meta.State, rules clusterpolicy.Rules) 
 		}
 	}
 	return wrong.err()
+}
+
+// routesIn compiles the routes of a vhost to the queues that files can define. It returns nil if there is
+// no such vhost.
+func routesIn(s *meta.State, vhost string, rules clusterpolicy.Rules) *routing.VHost {
+	if s.VHost(vhost) == nil {
+		return nil
+	}
+	t := topology{
+		exchanges: slices.DeleteFunc(slices.Collect(s.ExchangesIn(vhost)), func(x *meta.Exchange) bool { return federation.IsOwn(x.Arguments) }),
+		bindings:  slices.Collect(s.BindingsIn(vhost)),
+		policies:  clusterpolicy.Of(s, vhost).Under(rules),
+	}
+	for q := range s.QueuesIn(vhost) {
+		if !ownQueue(q) {
+			t.queues = append(t.queues, q)
+		}
+	}
+	return t.compile(vhost)
 }
 
 // routesByVHost visits the routes of each vhost, in the order of the files.

@@ -54,6 +54,9 @@ func (a *application) stage(ctx context.Context, plan Plan) error {
 		}
 		a.report.count(step)
 	}
+	if err := a.checkLinkRoutes(ctx); err != nil {
+		return err
+	}
 	a.report.Fingerprint = a.fingerprint()
 	a.report.Stepwise, a.report.EndsDowngrade = a.draft.Stepwise(), a.draft.EndsDowngrade()
 	return wrong.err()

@@ -86,8 +86,13 @@ const (
 
 // Configure changes the settings without waiting. Queued messages keep their deadlines
 // (docs/behaviour.md 6.5). Lower limits take effect at once.
-func (q *Queue) Configure(s Settings) {
+func (q *Queue) Configure(s Settings) { q.Reconfigure(s, func() {}) }
+
+// Reconfigure is Configure that calls switching, which must not block, at the moment of the change.
+// All dead letters of the former settings have been passed on by then, and none of the new ones.
+func (q *Queue) Reconfigure(s Settings, switching func()) {
 	q.post(&item{fn: func() {
+		switching()
 		if q.life.ended() {
 			return
 		}

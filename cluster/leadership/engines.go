@@ -52,12 +52,18 @@ type source struct {
 	since     uint64               // metadata index of the move here, or 0
 }
 
+// StartReplicated starts the engine of a new queue in the background, if this node leads its group. A
+// publish from another node does not start it, and the queue may have its bindings at once.
+func (l *Leaders) StartReplicated(q *meta.Queue) {
+	if q.Group != 0 && l.replicas.Leader(q.Group) == l.cluster.NodeID() {
+		l.tasks.Spawn(func() { l.replicas.Led(q) }) // it waits until q has taken effect
+	}
+}
+
 // Start creates the engine of q if this node leads it and it has none.
 func (l *Leaders) Start(q *meta.Queue) {
-	if q.Group != 0 && q.Type == meta.TypeStore && l.replicas.Leader(q.Group) == l.cluster.NodeID() {
-		// The declare of a queue starts its engine by asking for the counts. That of an exchange does
-		// not, nor does a publish from another node. Led waits until q has taken effect.
-		l.tasks.Spawn(func() { l.replicas.Led(q) })
+	if q.Type == meta.TypeStore {
+		l.StartReplicated(q)
 	}
 	if q.Leader != l.cluster.NodeID() {
 		return

@@ -50,7 +50,7 @@ func TestEmptyTargets(t *testing.T) {
 	leavesMessages := oneOf(`
 		.*(list|show|status|explain|declare|create|plan|verify|export|diff|restart|resume|environment|peek|offset|leader|leadership)
 		(auth|bindings|certs|config|connections|limits|losses|perf|permissions|upgrade|users):.*
-		backup:forget delayed:count messages:history policies:effective queues:(books|groups|members|pause|publish) streams:(lag|offsets|tail)
+		backup:forget definitions:(check|schema) delayed:count messages:history policies:effective queues:(books|groups|members|pause|publish) streams:(lag|offsets|tail)
 		migrate:trial:stop undo:default vhosts:set nodes:(adjust|recorders|start|stop)
 		audit completion doctor events health help logs options support timeline top trace
 		(list|check|await|is|has|close|log|restart|trace|enable|disable|activate|deactivate|export|hash|update)_.*

@@ -19,7 +19,7 @@ const Kind = "federation"
 
 // Register makes jobs run federation links, and makes its broker validate their parameters.
 func Register(jobs *link.Supervisor) {
-	jobs.Broker.Authors().CheckParameters(upstreamKey, func(p *meta.Parameter) error {
+	jobs.Broker.Authors().CheckParameters(upstreamKey, func(p *meta.Parameter, _ cluster.Topology) error {
 		u := readUpstream(p)
 		if u.err != nil {
 			return u.err
@@ -30,7 +30,7 @@ func Register(jobs *link.Supervisor) {
 		jobs.WarnOfUnknown(p)
 		return nil
 	})
-	jobs.Broker.Authors().CheckParameters(setKey, func(p *meta.Parameter) error {
+	jobs.Broker.Authors().CheckParameters(setKey, func(p *meta.Parameter, _ cluster.Topology) error {
 		_, err := readSet(p)
 		return err
 	})

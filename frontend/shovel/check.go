@@ -14,7 +14,7 @@ import (
 )
 
 // check refuses a definition that is invalid, exceeds its author's rights, or feeds itself.
-func check(links *link.Supervisor, p *meta.Parameter) error {
+func check(links *link.Supervisor, p *meta.Parameter, t cluster.Topology) error {
 	s, err := newShovel(links, p)
 	if err != nil {
 		return err
@@ -31,7 +31,7 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 		same := func(to link.URI) bool {
 			return to.Address == from.Address && links.VHostOf(to) == links.VHostOf(from) && to.Hostname10() == from.Hostname10()
 		}
-		if slices.ContainsFunc(s.destination.uris, same) && (s.feedsItself() || from.Local() && s.routesBack(links.VHostOf(from))) {
+		if slices.ContainsFunc(s.destination.uris, same) && (s.feedsItself() || from.Local() && s.routesBack(t, links.VHostOf(from))) {
 			return errFeedsItself()
 		}
 	}
@@ -111,10 +111,10 @@ func (d *definition) feedsItself() bool {
 	return !to.hasExchange && !to.hasKey && d.deleteAfter == never
 }
 
-// routesBack reports whether the present bindings of a local vhost close a loop without end.
-func (s *shovel) routesBack(vhost string) bool {
+// routesBack reports whether the bindings of a local vhost close a loop without end.
+func (s *shovel) routesBack(t cluster.Topology, vhost string) bool {
 	from, to := &s.source, &s.destination
-	state, routes := s.links.Broker.State(), s.links.Broker.Routes(vhost)
+	state, routes := t.State(), t.Routes(vhost)
 	x := state.Exchange(vhost, to.Exchange)
 	if x == nil || routes == nil || routes.Exchange(x.Name) == nil || s.deleteAfter != never {
 		return false

@@ -22,7 +22,12 @@ const Component = "shovel"
 
 // Register makes the broker of links check shovels, and links run them.
 func Register(links *link.Supervisor) {
-	links.Broker.Authors().CheckParameters(Component, func(p *meta.Parameter) error { return check(links, p) })
+	links.Broker.Authors().CheckParameters(Component, func(p *meta.Parameter, t cluster.Topology) error {
+		if t == nil {
+			t = links.Broker
+		}
+		return check(links, p, t)
+	})
 	links.Register(link.Kind{
 		Name: Component,
 		Affected: func(_ *meta.State, c meta.Change) bool {

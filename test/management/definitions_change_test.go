@@ -133,6 +133,25 @@ func (a applying) publish(ch *amqp.Channel, exchange, key string) bool {
 	return true
 }
 
+// publishAlways publishes at intervals until stop, which returns the number of confirmed messages.
+func (a applying) publishAlways(exchange, key string, pause time.Duration) (stop func() uint64) {
+	var sent uint64
+	var done atomic.Bool
+	var publisher sync.WaitGroup
+	ch := a.channel()
+	publisher.Go(func() {
+		for !done.Load() && a.publish(ch, exchange, key) {
+			sent++
+			time.Sleep(pause)
+		}
+	})
+	return func() uint64 {
+		done.Store(true)
+		publisher.Wait()
+		return sent
+	}
+}
+
 func (a applying) fill(queue string, n int) {
 	ch := a.channel()
 	for range n {
@@ -207,27 +226,17 @@ func TestEachMessageTakesOneRoute(t *testing.T) {
 				fmt.Sprintf(`policy ttl ^passing$ {"message-ttl":1,"dead-letter-exchange":"dlx-%s"}`, side)}
 		}
 		a.apply(&applyRequest{}, file("blue")...)
-		var sent atomic.Uint64
-		var done atomic.Bool
-		var publisher sync.WaitGroup
-		ch := a.channel()
-		publisher.Go(func() {
-			for !done.Load() && a.publish(ch, "shop", "order") {
-				sent.Add(1)
-				time.Sleep(200 * time.Microsecond)
-			}
-		})
+		stop := a.publishAlways("shop", "order", 200*time.Microsecond)
 		for _, side := range slices.Repeat([]string{"green", "blue"}, 5) {
 			a.apply(&applyRequest{Prune: true}, file(side)...)
 			time.Sleep(5 * time.Millisecond)
 		}
-		done.Store(true)
-		publisher.Wait()
+		sent := stop()
 		if a.held("blue") == 0 || a.held("green") == 0 {
-			t.Errorf("%d orders did not reach both queues", sent.Load())
+			t.Errorf("%d orders did not reach both queues", sent)
 		}
-		a.holds(sent.Load(), "blue", "green")
-		a.holds(sent.Load(), "dead")
+		a.holds(sent, "blue", "green")
+		a.holds(sent, "dead")
 	})
 }
 
@@ -382,6 +391,40 @@ func TestNewQueuesFollowTheirFile(t *testing.T) {
 				t.Errorf("%d quorum queues prefer %s, want 2", got, n.DisplayName)
 			}
 		}
+	})
+}
+
+// Nothing but the transaction's entry is left of a node that dies after the commit.
+func TestNewQuorumQueueTakesMessagesAtOnce(t *testing.T) {
+	applies(t, 3, func(t *testing.T, a applying) {
+		a.apply(&applyRequest{}, `queue first {"x-queue-type":"quorum","x-queue-leader-locator":"client-local"}`)
+		a.fill("first", 1)
+		q := *a.state().Queue("/", "first")
+		q.Name = "second"
+		_, err := a.Nodes[0].Broker().Cluster().Propose(t.Context(), meta.DeclareQueue{Queue: q})
+		must(t, err)
+		a.fill("second", 1)
+	})
+}
+
+func TestFileWithAWrongRouteChangesNothing(t *testing.T) {
+	applies(t, 1, func(t *testing.T, a applying) {
+		a.apply(&applyRequest{}, "queue old", "bind amq.topic old order.*")
+		const moved = "queues: [{name: new}]\nbindings: [{source: amq.topic, destination: new, destination_type: queue, routing_key: order.*}]\n"
+		const routes = "expected_routes: [{exchange: amq.topic, routing_key: order.paid, queues: [new]}]"
+		const loop = "parameters: [{component: shovel, name: s, value: {src-uri: 'amqp://', src-queue: new, dest-uri: 'amqp://', " +
+			"dest-exchange: amq.topic, dest-exchange-key: order.again}}]"
+		try := func(file string, prune bool) error {
+			_, err := a.Nodes[0].Admin().ApplyDefinitions(t.Context(), &applyRequest{Vhost: "/", Prune: prune,
+				Files: []*adminv1.DefinitionFile{{Name: "f.yaml", Content: []byte(file)}}})
+			return err
+		}
+		for file, want := range map[string]string{moved + routes: `"old"`, moved + loop: "feeds itself"} {
+			if err := try(file, false); err == nil || !strings.Contains(err.Error(), want) || a.state().Queue("/", "new") != nil {
+				t.Errorf("got %v, want %s and no change", err, want)
+			}
+		}
+		must(t, try(moved+routes, true))
 	})
 }
 

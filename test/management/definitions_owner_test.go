@@ -1,14 +1,19 @@
 package management
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
 func byOwner(name string) *applyRequest { return &applyRequest{Owner: name, Prune: true} }
@@ -92,6 +97,53 @@ func TestOwnerPrunesNothingInUse(t *testing.T) {
 	})
 }
 
+// A delay queue is renamed. It is empty between its messages, and has no consumer.
+func TestOwnerPrunesNoMessageOnItsWay(t *testing.T) {
+	applies(t, 3, func(t *testing.T, a applying) {
+		file := func(name string) []string {
+			return []string{"fanout in", "queue out", "bind in " + name,
+				"queue " + name + ` {"x-message-ttl":0,"x-dead-letter-exchange":"","x-dead-letter-routing-key":"out"}`}
+		}
+		a.apply(byOwner("shop"), file("delay-0")...)
+		a.EachLink(a.Cluster, func(from, to *testcluster.Node) { a.Slow(from, to, 5*time.Millisecond) })
+		stop := a.publishAlways("in", "", time.Millisecond)
+		pruned := 0
+		for i := range 10 {
+			plan, err := a.try(byOwner("shop"), file(fmt.Sprint("delay-", i+1))...)
+			if status.Code(err) != codes.FailedPrecondition { // it has met a message
+				must(t, err)
+				pruned += int(plan.GetDeletes())
+			}
+		}
+		a.holds(stop(), "out")
+		if pruned == 0 {
+			t.Error("no queue was pruned")
+		}
+	})
+}
+
+// Each node leads one of the queues, and pauses that first.
+func TestPrunesOfTheSameQueues(t *testing.T) {
+	applies(t, 2, func(t *testing.T, a applying) {
+		var prunes sync.WaitGroup
+		for i, n := range a.Nodes {
+			_, err := n.Admin().ApplyDefinitions(t.Context(), &applyRequest{Vhost: "/",
+				Files: topologyFile(fmt.Sprintf(`queue q%d {"x-queue-leader-locator":"client-local"}`, i))})
+			must(t, err)
+		}
+		a.EachLink(a.Cluster, func(from, to *testcluster.Node) { a.Slow(from, to, 5*time.Millisecond) })
+		for _, n := range a.Nodes {
+			prunes.Go(func() {
+				if _, err := n.Admin().ApplyDefinitions(t.Context(), &applyRequest{Vhost: "/", Prune: true, Files: topologyFile()}); err != nil {
+					t.Errorf("through %s: %v", n.Name, err)
+				}
+			})
+		}
+		prunes.Wait()
+		a.owned()
+	})
+}
+
 func TestOwnerPrunesNoVHostOfOthers(t *testing.T) {
 	applies(t, 1, func(t *testing.T, a applying) {
 		apply := func(owner, file string) error {
@@ -120,6 +172,7 @@ func TestOwnersEndTheWayBack(t *testing.T) {
 			t.Errorf("the dry run: %v", plan)
 		}
 		hold(true)
+		a.refuses(codes.FailedPrecondition, "on hold", &applyRequest{Owner: "shop", DryRun: true}, "queue a")
 		a.refuses(codes.FailedPrecondition, "on hold", byOwner("shop"), "queue a", "queue b")
 		hold(false)
 		a.apply(byOwner("shop"), "queue a", "queue b")

@@ -126,6 +126,7 @@ var needs = map[string]string{
 	"StandbyService": "administrator", "StandbyService.GetStandby": "monitoring",
 	"UpgradeService": "administrator", "UpgradeService.PlanUpgrade": "monitoring",
 	"BackupService": "administrator", "DefinitionService": "administrator", "DiagnosticService": "monitoring",
+	"DefinitionService.DiffDefinitions": "management+vhost", "DefinitionService.ApplyDefinitions": "management+vhost",
 	"WatchService": "monitoring", "WatchService.WatchLogs": "administrator",
 	"DiagnosticService.CollectSupport": "administrator", "DiagnosticService.GetProfile": "administrator",
 	"MQTTService.GetMQTTClient": "management+vhost|monitoring",

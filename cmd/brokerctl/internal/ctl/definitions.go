@@ -197,13 +197,9 @@ func (c *Call) ImportDefinitions(name string, files ...*adminv1.DefinitionFile) 
 }
 
 func (c *Call) diffDefinitions(files []*adminv1.DefinitionFile) (*adminv1.DefinitionPlan, error) {
-	owner, err := c.owner()
-	if err != nil {
-		return nil, err
-	}
-	u := uploadOf(files, owner != "" || c.Bool("alter"))
+	u := uploadOf(files, c.wholeOrNothing())
 	r, err := c.definitions().DiffDefinitions(c.Long(), &adminv1.DiffDefinitionsRequest{Definitions: u.data, File: u.name, Files: u.files,
-		Prune: c.Bool("prune"), Vhost: c.ChosenVHost(), Owner: owner, Alter: c.Bool("alter")})
+		Prune: c.Bool("prune"), Vhost: c.ChosenVHost(), Owner: c.Text("owner"), Alter: c.Bool("alter")})
 	return r.GetPlan(), u.explain(err)
 }
 
@@ -218,7 +214,7 @@ var definitionsDiff = Verb{
 		fs.Bool("prune", false, "what is not in the file counts as a difference")
 		termsFlags(fs)
 	},
-	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
+	Run: needsOwnerName(withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
 		plan, err := c.diffDefinitions(files)
 		if err != nil {
 			return err
@@ -230,5 +226,5 @@ var definitionsDiff = Verb{
 			return client.Problemf(ExitFailure, "the cluster and %s differ in %d objects", name, n)
 		}
 		return nil
-	}),
+	})),
 }

@@ -27,7 +27,7 @@ var definitionsApply = Verb{
 		termsFlags(fs)
 		fs.Bool("force", false, "let the owner's prune delete what is in use")
 	},
-	Run: withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
+	Run: needsOwnerName(withDefinitions(func(c *Call, name string, files []*adminv1.DefinitionFile) error {
 		if c.Bool("force") && (c.Text("owner") == "" || !c.Bool("prune")) {
 			return Usagef("--force needs --owner and --prune")
 		}
@@ -39,7 +39,7 @@ var definitionsApply = Verb{
 			return err
 		}
 		return c.conflictsOf(plan, name)
-	}),
+	})),
 }
 
 func termsFlags(fs *pflag.FlagSet) {
@@ -47,12 +47,14 @@ func termsFlags(fs *pflag.FlagSet) {
 	fs.Bool("alter", false, "change the arguments of queues and exchanges in place")
 }
 
-// owner refuses an empty --owner. From an unset variable, that would prune the objects of everybody.
-func (c *Call) owner() (string, error) {
-	if c.Changed("owner") && c.Text("owner") == "" {
-		return "", Usagef("--owner needs a name")
+// needsOwnerName refuses an empty --owner. From an unset variable, that would prune the objects of everybody.
+func needsOwnerName(run func(*Call) error) func(*Call) error {
+	return func(c *Call) error {
+		if c.Changed("owner") && c.Text("owner") == "" {
+			return Usagef("--owner is empty: give a name, or leave the flag out")
+		}
+		return run(c)
 	}
-	return c.Text("owner"), nil
 }
 
 // tellSteps warns of a plan that is not one change.
@@ -106,15 +108,11 @@ func (c *Call) confirmPlan(name string, plan *adminv1.DefinitionPlan) (asked boo
 func (c *Call) wholeOrNothing() bool { return c.Text("owner") != "" || c.Bool("alter") }
 
 func (c *Call) applyDefinitions(name string, files []*adminv1.DefinitionFile, fingerprint string) (*adminv1.DefinitionPlan, error) {
-	owner, err := c.owner()
-	if err != nil {
-		return nil, err
-	}
 	defer c.working("applying " + name)()
 	u := uploadOf(files, c.wholeOrNothing() || fingerprint != "")
 	r, err := c.definitions().ApplyDefinitions(c.Long(), &adminv1.ApplyDefinitionsRequest{
 		Definitions: u.data, File: u.name, Files: u.files, Vhost: c.ChosenVHost(), Prune: c.Bool("prune"), DryRun: c.Bool("dry-run"),
-		Owner: owner, Alter: c.Bool("alter"), Force: c.Bool("force"), Fingerprint: fingerprint})
+		Owner: c.Text("owner"), Alter: c.Bool("alter"), Force: c.Bool("force"), Fingerprint: fingerprint})
 	return r.GetPlan(), u.explain(err)
 }
 
