@@ -272,14 +272,19 @@ func (d *Draft) propose(ctx context.Context, part []drafted, effect *meta.Effect
 	if !d.transacts() || (len(part) == 1 && !t.Fits()) {
 		return forEach(part, func(c drafted) error {
 			_, err := d.broker.cluster.Propose(held.of(c.changes).in(ctx), c.command)
-			if _, missing := errors.AsType[*meta.NameError](err); missing && c.changes[0].Deleted() && !errors.Is(err, meta.ErrVHostProtected) {
-				return nil
-			}
-			return err
+			return c.unlessGone(err)
 		})
 	}
 	_, err := d.broker.cluster.Propose(ctx, t)
 	d.audit(ctx, part, held, err)
+	return err
+}
+
+// unlessGone returns the error of c's proposal, or nil if it says that there is nothing left to delete.
+func (c drafted) unlessGone(err error) error {
+	if _, missing := errors.AsType[*meta.NameError](err); missing && c.changes[0].Deleted() && !errors.Is(err, meta.ErrVHostProtected) {
+		return nil
+	}
 	return err
 }
 

@@ -18,7 +18,8 @@ import (
 type phase uint8
 
 const (
-	addVHosts phase = iota
+	dropReplaced phase = iota // exchanges that the draft declares anew
+	addVHosts
 	addUsers
 	addRights // also the defaults of new vhosts
 	addRoutes
@@ -151,6 +152,9 @@ func (d *Draft) rankOf(c drafted, heights *routeHeights) rank {
 	case meta.Unbind:
 		return rank{phase: dropRoutes, order: -heights.ofBinding(&command.Binding)}
 	case meta.DeleteExchange:
+		if d.State().Exchange(command.VHost, command.Name) != nil {
+			return rank{phase: dropReplaced}
+		}
 		return rank{phase: dropRoutes, order: -heights.of(resource{kindExchange, command.Name, command.VHost}), level: 1}
 	case meta.DeleteQueue:
 		return rank{phase: dropRoutes, order: -heights.of(resource{kindQueue, command.Name, command.VHost}), level: 1}

@@ -143,19 +143,23 @@ func (b *Broker) Engine(id uint64) *Engine {
 }
 
 // DeclareLike declares a durable queue as another cluster has it, whatever the limits and defaults of
-// this one are. For the store of an exchange it declares x. propose commits the declaration.
-func (b *Broker) DeclareLike(ctx context.Context, like *meta.Queue, x *meta.Exchange, propose func(meta.Command) error) error {
+// this one are.
+func (b *Broker) DeclareLike(ctx context.Context, like *meta.Queue) error {
 	a, err := b.Act(ctx, nil, like.VHost)
 	if err != nil {
 		return err
 	}
+	return a.declareLike(like, nil)
+}
+
+func (a *Access) declareLike(like *meta.Queue, x *meta.Exchange) (err error) {
 	q := meta.Queue{VHost: like.VHost, Name: like.Name, Type: like.Type, Durable: true, AutoDelete: like.AutoDelete, Arguments: like.Arguments,
 		Creator: like.Creator, TwoPriorities: like.TwoPriorities, StrictPriorities: like.StrictPriorities, Paused: like.Paused,
 		NamedQuorum: like.NamedQuorum, Former: like.Former, ManagedBy: like.ManagedBy}
-	leader := b.leaders.PlaceInTurn(int(uint16(like.ID))).Node
+	leader := a.broker.leaders.PlaceInTurn(int(uint16(like.ID))).Node
 	declare := func() (meta.Result, error) {
 		if x == nil {
-			return meta.Result{}, propose(meta.DeclareQueue{Queue: q})
+			return a.propose(meta.DeclareQueue{Queue: q})
 		}
 		own := *x
 		own.Owner = meta.Owner{} // a run of the other cluster
@@ -164,7 +168,7 @@ func (b *Broker) DeclareLike(ctx context.Context, like *meta.Queue, x *meta.Exch
 				*node = leader
 			}
 		}
-		return meta.Result{}, propose(meta.DeclareExchange{Exchange: own, Group: q.Group})
+		return a.propose(meta.DeclareExchange{Exchange: own, Group: q.Group})
 	}
 	if like.Group == 0 {
 		q.Leader = leader

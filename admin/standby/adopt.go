@@ -52,7 +52,7 @@ func (l *landing) queue(ctx context.Context, q meta.Queue) (uint64, error) {
 	if exchange, store := q.StoreOf(); store {
 		err = fmt.Errorf("declare the exchange '%s' in vhost '%s' with its bindings there", exchange, v.Name)
 	} else if homeOf(l.s.broker.State(), &q).id == 0 {
-		err = l.s.broker.DeclareLike(ctx, &q, nil, l.s.proposer(ctx))
+		err = l.s.broker.DeclareLike(ctx, &q)
 	}
 	state := l.s.broker.State()
 	own := state.AnyQueue(q.VHost, q.Name)
@@ -98,13 +98,7 @@ func (s *Service) restore(ctx context.Context, r *request, a *reply) error {
 	}
 	a.Differences = append(l.detours(), a.Differences...)
 	a.Differences = andMore(firstFew(a.Differences), len(a.Differences)-maxDifferences)
-	err = inStages(missing, func(e meta.Entity) error {
-		if s.broker.State().Namesake(e) != nil {
-			return nil
-		}
-		return unlessMissing(s.create(ctx, e, stores[e], s.proposer(ctx))) // a binding may have lost an end
-	})
-	if err != nil { // an error would travel without the list
+	if err := s.createAll(ctx, missing, stores); err != nil { // an error would travel without the list
 		a.Unfinished = textOf(err)
 	}
 	for _, e := range missing {
@@ -114,6 +108,20 @@ func (s *Service) restore(ctx context.Context, r *request, a *reply) error {
 		}
 	}
 	return nil
+}
+
+// createAll adds definitions as one change if it can, because the queues of a primary act on a limit at once.
+func (s *Service) createAll(ctx context.Context, list []meta.Entity, stores map[meta.Entity][]*meta.Queue) error {
+	d := s.broker.NewDraft(s.broker.State(), nil)
+	for _, e := range list {
+		if d.State().Namesake(e) != nil {
+			continue
+		}
+		if err := unlessMissing(create(ctx, d, e, stores[e])); err != nil { // a binding may have lost an end
+			return err
+		}
+	}
+	return d.CommitCopies(ctx, s.proposer(ctx))
 }
 
 // andMore ends a list with the number of the entries that it leaves out, if any.

@@ -3,7 +3,6 @@ package standby
 import (
 	"context"
 	"errors"
-	"reflect"
 	"slices"
 	"time"
 
@@ -39,19 +38,64 @@ func (f *follower) define(ctx context.Context, r *round) error {
 		return nil
 	}
 	f.matched = [2]*meta.State{own, f.defs} // each change below calls for another look
-	if err := f.makeRoom(ctx, r, own); err != nil {
+	replaced, err := f.makeRoom(ctx, r, own)
+	if err != nil {
 		return err
 	}
-	if err := f.declare(ctx, own); err != nil {
+	if err := f.copyBehaviour(ctx); err != nil {
 		return err
 	}
-	if err := f.noteOrigins(ctx); err != nil {
-		return err
+	for again := true; again; replaced = nil {
+		if again, err = f.change(ctx, own, replaced); err != nil {
+			return err
+		}
+	}
+	return f.noteOrigins(ctx)
+}
+
+// change takes the primary's definitions as one change, because a promotion may come at any time. Where
+// it needs steps, each leaves the routes complete. No obsolete definition may be left but the kept
+// copies and replaced. before is the state that still had them. again means that a new store has yet to
+// get its settings, which needs its ID.
+func (f *follower) change(ctx context.Context, before *meta.State, replaced []meta.Entity) (again bool, _ error) {
+	own := f.s.broker.State()
+	d := f.s.broker.NewDraft(own, nil)
+	if err := dropAll(d, replaced); err != nil {
+		return false, err
+	}
+	list := slices.DeleteFunc(f.defs.Lacking(d.State(), f.path, sameWithOwner), f.barred)
+	if err := f.noteKnown(ctx, list, before); err != nil {
+		return false, err
+	}
+	for _, e := range list {
+		if q, ok := d.State().Namesake(e).(*meta.Queue); ok && own.QueueByID(q.ID) == nil {
+			again = again || !sameWithOwner(e, q)
+		} else if err := f.put(ctx, d, e); err != nil {
+			return false, err
+		}
 	}
 	// Bindings are added before others go, or an auto-delete exchange would go with them.
-	var rest []meta.Entity
+	if err := dropAll(d, f.sortOutSurplus(d.State())); err != nil {
+		return false, err
+	}
+	return again, d.CommitCopies(ctx, func(c meta.Command) error { return f.propose(ctx, c) })
+}
+
+// dropAll deletes definitions without copies of messages, unless others have taken them along.
+func dropAll(d *cluster.Draft, list []meta.Entity) error {
+	for _, e := range list {
+		_, remove, _ := commandsOf(e)
+		if err := unlessMissing(d.Copy(remove)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sortOutSurplus finds what the primary has deleted. It notes the queues and vhosts for prune, and
+// returns the rest.
+func (f *follower) sortOutSurplus(own *meta.State) (rest []meta.Entity) {
 	f.surplus = nil
-	own = f.s.broker.State()
 	routes := routesOf(own, f.lostQueues(own))
 	for _, e := range slices.Backward(own.Lacking(f.defs, f.path, func(_, its meta.Entity) bool { return its != nil })) {
 		if routes[e] || f.spared(e) {
@@ -61,15 +105,20 @@ func (f *follower) define(ctx context.Context, r *round) error {
 		case *meta.Queue, *meta.VHost:
 			f.surplus = append(f.surplus, e)
 		case *meta.Exchange:
-			stores := own.Stores(e)
-			if !e.BuiltIn() && (len(stores) == 0 || !stores[0].Lasts(f.path)) { // any other goes with its store
+			if !e.BuiltIn() && !f.hasCopy(own, e) { // any other goes with its store
 				rest = append(rest, e)
 			}
 		default:
 			rest = append(rest, e)
 		}
 	}
-	return f.removeAll(ctx, r, rest)
+	return rest
+}
+
+// hasCopy reports whether an exchange has a store whose messages are copied.
+func (f *follower) hasCopy(own *meta.State, x *meta.Exchange) bool {
+	stores := own.Stores(x)
+	return len(stores) > 0 && stores[0].Lasts(f.path)
 }
 
 // lostQueues returns the kept copies under whose names the primary has nothing.
@@ -107,47 +156,34 @@ func (f *follower) obsolete(own *meta.State) []meta.Entity {
 	return list
 }
 
-// declare adds and changes definitions. No obsolete one may be left but the kept copies. before is
-// the state that still had them.
-func (f *follower) declare(ctx context.Context, before *meta.State) error {
-	p, own := f.pair, f.s.broker.State()
-	list := slices.DeleteFunc(f.defs.Lacking(own, f.path, sameWithOwner), f.barred)
+// noteKnown stores up to which ID the primary's queues have copies, before those of list are declared.
+func (f *follower) noteKnown(ctx context.Context, list []meta.Entity, before *meta.State) error {
+	p := f.pair
 	for _, e := range list {
 		if q, ok := e.(*meta.Queue); ok && q.ID <= p.CutKnown && before.AnyQueue(q.VHost, q.Name) == nil {
 			f.s.log.Warn("a queue is copied again, because its copy is gone", "vhost", q.VHost, "queue", q.Name)
 			p.forgetInstant()
 		}
 	}
-	if p.Known = f.defs.LastID(); len(list) > 0 {
-		if err := f.s.store(ctx, p); err != nil {
-			return err
-		}
+	if p.Known = f.defs.LastID(); len(list) == 0 {
+		return nil
 	}
+	return f.s.store(ctx, p)
+}
+
+// copyBehaviour gives this cluster the behaviour of the primary's release.
+func (f *follower) copyBehaviour(ctx context.Context) error {
+	own := f.s.broker.State()
 	if f.path == meta.ThroughOldStandby && f.defs.Behaviour() < meta.Release05 && !own.Ran05() {
 		// The pair runs that release, which does not say so in its definitions.
 		if err := f.propose(ctx, meta.SetRan05()); err != nil {
 			return err
 		}
 	}
-	if own.Behaviour() != f.defs.Behaviour() {
-		if err := f.propose(ctx, meta.SetBehaviour{Release: f.defs.Behaviour(), Cause: "the primary"}); err != nil {
-			return err
-		}
+	if own.Behaviour() == f.defs.Behaviour() {
+		return nil
 	}
-	return inStages(list, func(e meta.Entity) error { return f.put(ctx, e) })
-}
-
-// inStages calls fn for the entities in order, but for neighbours of one type together.
-func inStages(list []meta.Entity, fn func(meta.Entity) error) error {
-	for n := 0; len(list) > 0; list, n = list[n:], 0 {
-		for n < len(list) && reflect.TypeOf(list[n]) == reflect.TypeOf(list[0]) {
-			n++
-		}
-		if err := each(list[:n], proposers, fn); err != nil {
-			return err
-		}
-	}
-	return nil
+	return f.propose(ctx, meta.SetBehaviour{Release: f.defs.Behaviour(), Cause: "the primary"})
 }
 
 func (f *follower) propose(ctx context.Context, c meta.Command) error {
@@ -171,35 +207,34 @@ func unlessMissing(err error) error {
 }
 
 // put creates or changes the copy of a definition, and gives it the same owner.
-func (f *follower) put(ctx context.Context, e meta.Entity) error {
-	if !same(e, f.s.broker.State().Namesake(e)) {
-		if err := f.putContent(ctx, e); err != nil {
+func (f *follower) put(ctx context.Context, d *cluster.Draft, e meta.Entity) error {
+	if !same(e, d.State().Namesake(e)) {
+		if err := f.putContent(ctx, d, e); err != nil {
 			return err
 		}
 	}
-	if own := f.s.broker.State().Namesake(e); own != nil && meta.ManagedBy(own) != meta.ManagedBy(e) {
-		return f.propose(ctx, meta.SetManagedBy{Object: e, Name: meta.ManagedBy(e)})
+	if own := d.State().Namesake(e); own != nil && meta.ManagedBy(own) != meta.ManagedBy(e) {
+		return d.Copy(meta.SetManagedBy{Object: e, Name: meta.ManagedBy(e)})
 	}
 	return nil
 }
 
-func (f *follower) putContent(ctx context.Context, e meta.Entity) error {
-	propose := func(c meta.Command) error { return f.propose(ctx, c) }
+func (f *follower) putContent(ctx context.Context, d *cluster.Draft, e meta.Entity) error {
 	if q, ok := e.(*meta.Queue); ok {
-		if own := f.s.broker.State().AnyQueue(q.VHost, q.Name); own != nil {
-			if err := propose(meta.SetQueueArguments{ID: own.ID, Arguments: q.Arguments, Former: q.Former}); err != nil {
+		if own := d.State().AnyQueue(q.VHost, q.Name); own != nil {
+			if err := d.Copy(meta.SetQueueArguments{ID: own.ID, Arguments: q.Arguments, Former: q.Former}); err != nil {
 				return err
 			}
-			return propose(meta.PauseQueue{ID: own.ID, Paused: q.Paused})
+			return d.Copy(meta.PauseQueue{ID: own.ID, Paused: q.Paused})
 		}
 	}
 	if x, ok := e.(*meta.Exchange); ok {
-		if own := f.s.broker.State().Exchange(x.VHost, x.Name); own != nil && f.altered(own, x) {
-			return propose(meta.SetExchangeArguments{VHost: x.VHost, Name: x.Name, Arguments: x.Arguments, Former: x.Former,
+		if own := d.State().Exchange(x.VHost, x.Name); own != nil && f.altered(own, x) {
+			return d.Copy(meta.SetExchangeArguments{VHost: x.VHost, Name: x.Name, Arguments: x.Arguments, Former: x.Former,
 				Replaces: meta.ArgumentsDigest(own.Arguments, own.Former)})
 		}
 	}
-	return f.s.create(ctx, e, copiesOf(f.defs, e), propose)
+	return create(ctx, d, e, copiesOf(f.defs, e))
 }
 
 // altered reports whether the copy own gets the arguments of the primary's exchange in place.
@@ -218,8 +253,8 @@ func (f *follower) altered(own, its *meta.Exchange) bool {
 	return f.s.broker.State().MayStore(meta.FeatureAltering) || len(its.Former) > 0 || copied
 }
 
-// create stores a definition of another cluster. An exchange needs its stores there.
-func (s *Service) create(ctx context.Context, entity meta.Entity, stores []*meta.Queue, propose func(meta.Command) error) error {
+// create adds a definition of another cluster to d. An exchange needs its stores there.
+func create(ctx context.Context, d *cluster.Draft, entity meta.Entity, stores []*meta.Queue) error {
 	switch e := entity.(type) {
 	case *meta.Exchange:
 		var store meta.Queue // if it has a transient one, that begins empty
@@ -227,12 +262,12 @@ func (s *Service) create(ctx context.Context, entity meta.Entity, stores []*meta
 			store = *stores[0]
 		}
 		store.VHost = e.VHost
-		return s.broker.DeclareLike(ctx, &store, e, propose)
+		return d.DeclareLike(ctx, &store, e)
 	case *meta.Queue:
-		return s.broker.DeclareLike(ctx, e, nil, propose)
+		return d.DeclareLike(ctx, e, nil)
 	}
 	c, _, _ := commandsOf(entity)
-	return propose(c)
+	return d.Copy(c)
 }
 
 // unconverted returns the primary's queues whose copies have another type.

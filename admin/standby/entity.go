@@ -38,7 +38,7 @@ func essence(entity meta.Entity) any {
 }
 
 // commandsOf returns the commands that create and delete a definition, and its name for operators.
-// Queues and exchanges need cluster.Broker.DeclareLike instead.
+// Queues and exchanges need cluster.Draft.DeclareLike instead.
 func commandsOf(entity meta.Entity) (put, remove meta.Command, title string) {
 	in := func(kind, name, vhost string) string {
 		return strings.TrimSuffix(fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, vhost), " in vhost ''")

@@ -2,6 +2,7 @@ package standby
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"time"
 
@@ -14,9 +15,17 @@ import (
 // shelfTime is how long undo keeps a copy that was deleted without proof that nobody needs it.
 const shelfTime = 24 * time.Hour
 
-// makeRoom deletes the definitions whose names the primary's need, but spares the kept copies.
-func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) error {
-	obsolete := f.obsolete(own)
+// makeRoom deletes the definitions whose names the primary's need, but spares the kept copies. It
+// leaves the exchanges without a copy of messages to the caller, who can replace them in one change.
+func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) (replaced []meta.Entity, _ error) {
+	obsolete := slices.DeleteFunc(f.obsolete(own), func(e meta.Entity) bool {
+		x, ok := e.(*meta.Exchange)
+		if !ok || f.hasCopy(own, x) {
+			return false
+		}
+		replaced = append(replaced, x)
+		return true
+	})
 	var vhosts []meta.Entity
 	var covered []*meta.Queue
 	for _, e := range obsolete {
@@ -31,7 +40,7 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) erro
 	}
 	// The next tenant must find nothing, so a vhost waits for no round.
 	if err := f.removeAll(ctx, r, vhosts); err != nil {
-		return err
+		return nil, err
 	}
 	// The messages of the last complete round may have moved to queues that lag.
 	var waiting []kept
@@ -39,7 +48,7 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) erro
 		waiting = append(waiting, kept{Copy: id, Stage: released, Cause: deleted, Apart: true})
 	}
 	if err := f.keep(ctx, waiting...); err != nil {
-		return err
+		return nil, err
 	}
 	for _, k := range f.keptAt(own, released) {
 		c := own.QueueByID(k.Copy)
@@ -54,10 +63,10 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) erro
 	obsolete = slices.DeleteFunc(obsolete, func(e meta.Entity) bool { return f.spared(e) || f.irreplaceable(e) })
 	if len(obsolete) > 0 {
 		if err := f.s.store(ctx, f.pair); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return f.removeAll(ctx, r, obsolete)
+	return replaced, f.removeAll(ctx, r, obsolete)
 }
 
 // withMessages returns the IDs of the copies that may have messages that a consumer can take away.
@@ -116,6 +125,19 @@ func (f *follower) removeAll(ctx context.Context, r *round, list []meta.Entity) 
 		}
 		return unlessMissing(f.propose(ctx, c))
 	})
+}
+
+// inStages calls fn for the entities in order, but for neighbours of one type together.
+func inStages(list []meta.Entity, fn func(meta.Entity) error) error {
+	for n := 0; len(list) > 0; list, n = list[n:], 0 {
+		for n < len(list) && reflect.TypeOf(list[n]) == reflect.TypeOf(list[0]) {
+			n++
+		}
+		if err := each(list[:n], proposers, fn); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // removeReturned takes the messages that were handed back out of copies that go to undo, because a
