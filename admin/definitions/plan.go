@@ -2,6 +2,7 @@ package definitions
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster"
@@ -48,6 +49,23 @@ type Step struct {
 
 // Position returns the definition's place in its file, or zero for a deletion.
 func (s *Step) Position() Position { return s.item.where().position() }
+
+// WithPolicies returns a plan that also puts some policies. They come right after the vhosts, so that the
+// new queues follow them.
+func (p Plan) WithPolicies(list []*meta.Policy) Plan {
+	var vhosts, added, rest Plan
+	for _, step := range p {
+		if step.Kind == VHosts {
+			vhosts = append(vhosts, step)
+		} else {
+			rest = append(rest, step)
+		}
+	}
+	for _, put := range list {
+		added = append(added, Step{Action: Create, Kind: Policies, VHost: put.VHost, Name: put.Name, item: &policy{Policy: *put}})
+	}
+	return slices.Concat(vhosts, added, rest)
+}
 
 var marks = map[Action]string{Create: "+", Update: "~", Delete: "-", Unchanged: "=", Conflict: "!"}
 

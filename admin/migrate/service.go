@@ -198,22 +198,12 @@ func (s *Service) gainAccess(ctx context.Context, p *plan, api *management, inUs
 	return nil
 }
 
-// carryOut changes the definitions here. The overrides come as early as they can and the obsolete ones
-// go last, because a policy discards messages as soon as it applies.
+// carryOut changes the definitions here. A policy discards messages as soon as it applies. So the overrides
+// come in one change with the policies that they displace and with their dead-letter routes, and the
+// obsolete ones go last.
 func (s *Service) carryOut(ctx context.Context, p *plan) error {
-	apply := func(vhosts bool) error {
-		steps := slices.DeleteFunc(slices.Clone(p.steps), func(step definitions.Step) bool { return (step.Kind == definitions.VHosts) != vhosts })
-		options := definitions.ApplyOptions{Spread: true, SkipRefused: true, Actor: membership.ActorOf(ctx)}
-		_, err := definitions.Apply(cluster.HoldBack(ctx), s.broker, steps, options)
-		return err
-	}
-	if err := apply(true); err != nil {
-		return err
-	}
-	if err := s.putPolicies(ctx, p.overrides); err != nil {
-		return err
-	}
-	if err := apply(false); err != nil {
+	options := definitions.ApplyOptions{Spread: true, SkipRefused: true, Actor: membership.ActorOf(ctx)}
+	if _, err := definitions.Apply(cluster.HoldBack(ctx), s.broker, p.steps.WithPolicies(p.overrides), options); err != nil {
 		return err
 	}
 	group, converting := errgroup.WithContext(ctx)

@@ -143,6 +143,23 @@ func TestRepeatedStartRenewsOverrides(t *testing.T) {
 	}
 }
 
+// The queue may have messages from an earlier start, on which a limit acts at once.
+func TestOverrideComesWithItsDeadLetterRoute(t *testing.T) {
+	t.Parallel()
+	s := newService(t)
+	setPolicy(t, s, "^bills", `{"history":"1h"}`)
+	importFrom(t, s, rabbit3(t, map[string][]string{"queues": {`"name":"bills"`}}))
+	s.broker.OnChange(func(state *meta.State, _ []meta.Change) {
+		if len(storedOverrides(state, "/")) > 0 && state.Queue("/", "dead") == nil {
+			t.Error("a state has the limit without its dead-letter queue")
+		}
+	})
+	importFrom(t, s, rabbit3(t, map[string][]string{
+		"policies": {`"name":"short","pattern":"^bills","definition":{"max-length":3,"dead-letter-exchange":"","dead-letter-routing-key":"dead"}`},
+		"queues":   {`"name":"bills","policy":"short"`, `"name":"dead"`}}))
+	wantInForce(t, s, "bills", meta.TypeClassic, policy.InForce{"max-length": int64(3), "dead-letter-exchange": "", "dead-letter-routing-key": "dead"})
+}
+
 func TestConvertedQueueGoesOnFollowingItsPolicy(t *testing.T) {
 	t.Parallel()
 	api := rabbit3(t, map[string][]string{"policies": {`"name":"p","pattern":"","definition":{"max-length":30}`}, "queues": {`"name":"q","policy":"p"`}})
