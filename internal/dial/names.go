@@ -92,8 +92,7 @@ func (n *Names) resolve(ctx context.Context, r *net.Resolver, host string) ([]st
 	}
 	select {
 	case <-l.done:
-		e, ok := errors.AsType[*net.DNSError](l.err)
-		if denied := ok && e.IsNotFound; denied || l.err == nil {
+		if l.err == nil || denied(l.err) {
 			return l.ips, l.err
 		}
 	case <-time.After(wait):
@@ -119,6 +118,27 @@ func (n *Names) ask(ctx context.Context, r *net.Resolver, host string) ([]string
 	return ips, nil
 }
 
+// askAgain is ask for a remembered name. The resolver tries a name with each search domain, and reports
+// one denial even if another question has failed. So a denial counts only if a strict lookup confirms
+// it. That cannot come first, because it ends at a failing domain although a later one has the name.
+func (n *Names) askAgain(ctx context.Context, r *net.Resolver, host string) ([]string, error) {
+	ips, err := n.ask(ctx, r, host)
+	if !denied(err) {
+		return ips, err
+	}
+	strict := &net.Resolver{StrictErrors: true}
+	if r != nil {
+		strict.PreferGo, strict.Dial = r.PreferGo, r.Dial
+	}
+	return n.ask(ctx, strict, host)
+}
+
+// denied reports whether a lookup has ended with the answer that there is no such name.
+func denied(err error) bool {
+	e, ok := errors.AsType[*net.DNSError](err)
+	return ok && e.IsNotFound
+}
+
 // refresh returns the remembered addresses of host and a running lookup, or nil for both. The
 // lookup outlives its dial, so that even a slow name server gets a new address through.
 func (n *Names) refresh(r *net.Resolver, host string) ([]string, *lookup) {
@@ -140,7 +160,7 @@ func (n *Names) refresh(r *net.Resolver, host string) ([]string, *lookup) {
 		overdue := time.AfterFunc(lookupOverdue, func() {
 			n.report(host, &net.DNSError{Err: "the name server does not answer", Name: host, IsTimeout: true})
 		})
-		l.ips, l.err = n.ask(ctx, r, host)
+		l.ips, l.err = n.askAgain(ctx, r, host)
 		unreported := overdue.Stop()
 		if l.err != nil && unreported {
 			n.report(host, l.err)

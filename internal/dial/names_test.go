@@ -41,6 +41,7 @@ func TestFaultsOfTheNameServer(t *testing.T) {
 	}{
 		"no answer":              {&Names{Patience: time.Millisecond}, (*testdns.Server).Hang, true},
 		"a failure":              {&Names{Patience: time.Hour}, (*testdns.Server).Fail, true},
+		"a failure and a denial": {&Names{Patience: time.Hour}, (*testdns.Server).FailPartly, true},
 		"a deleted name":         {&Names{Patience: time.Hour}, (*testdns.Server).Deny, false},
 		"a node's name vanishes": {&Names{Patience: time.Hour, Authenticated: true}, (*testdns.Server).Deny, true},
 	} {

@@ -49,6 +49,13 @@ func (s *Server) Fail() { s.set(false, dnsmessage.RCodeServerFailure, nil) }
 // Deny answers that there is no such name.
 func (s *Server) Deny() { s.set(false, dnsmessage.RCodeNameError, nil) }
 
+// FailPartly denies the question for IPv4 addresses, and fails the others. A resolver meets the same mix
+// if one of its search domains fails.
+func (s *Server) FailPartly() { s.set(false, partly, nil) }
+
+// partly is the code of FailPartly. It is never sent.
+const partly dnsmessage.RCode = 15
+
 func (s *Server) set(hangs bool, code dnsmessage.RCode, ips []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,6 +90,13 @@ func (s *Server) complete(m *dnsmessage.Message) {
 	}
 	m.Response, m.Authoritative, m.RCode = true, true, s.code
 	q := m.Questions[0]
+	switch {
+	case s.code != partly:
+	case q.Type == dnsmessage.TypeA:
+		m.RCode = dnsmessage.RCodeNameError
+	default:
+		m.RCode = dnsmessage.RCodeServerFailure
+	}
 	if q.Type != dnsmessage.TypeA {
 		return
 	}
