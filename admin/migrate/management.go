@@ -46,8 +46,8 @@ func (s *spec) management() *management {
 	}
 	return &management{base: s.From, others: others, login: s.Login, client: &http.Client{
 		Timeout: requestTimeout,
-		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: cmp.Or(s.authorities(), certs.Authorities())},
-			DialContext: dial.With(net.Dialer{Timeout: connectTimeout})},
+		Transport: dial.NewPool(&http.Transport{TLSClientConfig: &tls.Config{RootCAs: cmp.Or(s.authorities(), certs.Authorities())},
+			DialContext: dial.With(net.Dialer{Timeout: connectTimeout})}, dial.Reads),
 		// The login must go only to the addresses that the plan has shown.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}

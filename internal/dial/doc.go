@@ -6,7 +6,8 @@
 //
 // A firewall may forget a connection, and drop its packets from then on. Keepalive probes prevent
 // that for an idle connection. A protocol without heartbeats uses [Watched], so that it notices a
-// lost connection in seconds instead of minutes.
+// lost connection in seconds instead of minutes. A proxy can hide that loss, so a pool of connections
+// also tries a new one after [ReusePatience]. [Pool] does that for HTTP.
 //
 // All functions and methods are safe for concurrent use.
 package dial

@@ -31,7 +31,8 @@ func httpOptions(log *slog.Logger) []otlptracehttp.Option {
 	timeout := time.Duration(millis) * time.Millisecond
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial.Watched, ForceAttemptHTTP2: true,
 		TLSClientConfig: secure, TLSHandshakeTimeout: timeout, IdleConnTimeout: time.Minute}
-	return []otlptracehttp.Option{otlptracehttp.WithHTTPClient(&http.Client{Transport: transport, Timeout: timeout})}
+	client := &http.Client{Transport: dial.NewPool(transport, dial.All), Timeout: timeout} // OTLP allows duplicates
+	return []otlptracehttp.Option{otlptracehttp.WithHTTPClient(client)}
 }
 
 // grpcOptions does the same for gRPC, unless there is a proxy, which only gRPC's own dialer uses.

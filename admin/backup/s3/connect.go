@@ -59,6 +59,6 @@ func connect() (*minio.Core, error) {
 			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
 		}
 	}
-	return minio.NewCore(endpoint.Host, &minio.Options{Creds: keys, Secure: secure, Transport: transport,
+	return minio.NewCore(endpoint.Host, &minio.Options{Creds: keys, Secure: secure, Transport: dial.NewPool(transport, dial.Reads),
 		Region: s.region, MaxRetries: libraryAttempts})
 }

@@ -33,14 +33,15 @@ type Options struct {
 // Service is the client of one service.
 type Service struct {
 	opts      Options
-	transport *http.Transport
+	transport *dial.Pool
 }
 
 // New returns a client, which connects when it is first asked.
 func New(o Options) *Service {
-	return &Service{o, &http.Transport{TLSClientConfig: o.TLS, TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
+	transport := &http.Transport{TLSClientConfig: o.TLS, TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
 		DialContext:     dial.Watched,
-		MaxConnsPerHost: maxConnections, MaxIdleConnsPerHost: maxConnections, MaxResponseHeaderBytes: 4 * maxAnswer}}
+		MaxConnsPerHost: maxConnections, MaxIdleConnsPerHost: maxConnections, MaxResponseHeaderBytes: 4 * maxAnswer}
+	return &Service{o, dial.NewPool(transport, dial.All)}
 }
 
 // Name implements auth.Provider.

@@ -30,10 +30,31 @@ type pool struct {
 // conn is a connection that one goroutine uses at a time.
 type conn struct {
 	*goldap.Conn
-	socket net.Conn
+	socket *timedSocket
 	server *url.URL
 	used   time.Time
 }
+
+// timedSocket notes when the server first answers in each use of a connection.
+type timedSocket struct {
+	net.Conn
+	asked   atomic.Pointer[time.Time] // the start of the current use; nil once something has arrived
+	slowest atomic.Int64              // the longest wait for that, as a time.Duration
+}
+
+// Read implements net.Conn. One goroutine calls it at a time.
+func (s *timedSocket) Read(b []byte) (int, error) {
+	n, err := s.Conn.Read(b)
+	if n == 0 {
+		return n, err
+	}
+	if asked := s.asked.Swap(nil); asked != nil {
+		s.slowest.Store(max(s.slowest.Load(), int64(time.Since(*asked))))
+	}
+	return n, err
+}
+
+func (s *timedSocket) silent() bool { return s.asked.Load() != nil }
 
 func (c *conn) close() {
 	_ = c.socket.Close() // first, so that nothing waits for the server
@@ -74,7 +95,7 @@ func (p *pool) do(ctx context.Context, f func(*conn) error) error {
 
 func (p *pool) doAt(ctx context.Context, server *url.URL, f func(*conn) error) error {
 	if c := p.take(server); c != nil {
-		if err := p.use(ctx, c, f); answered(err) || ctx.Err() != nil {
+		if err := p.reuse(ctx, c, f); answered(err) || ctx.Err() != nil {
 			return err
 		}
 		// The server may have closed the idle connection, or a firewall forgotten it.
@@ -84,7 +105,7 @@ func (p *pool) doAt(ctx context.Context, server *url.URL, f func(*conn) error) e
 	if err != nil {
 		return err
 	}
-	return p.use(ctx, &conn{socket: socket, server: server}, func(c *conn) error {
+	return p.use(ctx, &conn{socket: &timedSocket{Conn: socket}, server: server}, func(c *conn) error {
 		if err := p.start(c); err != nil {
 			return err
 		}
@@ -95,7 +116,7 @@ func (p *pool) doAt(ctx context.Context, server *url.URL, f func(*conn) error) e
 func (p *pool) start(c *conn) error {
 	config := cmp.Or(p.opts.TLS, new(tls.Config)).Clone()
 	config.ServerName = cmp.Or(config.ServerName, c.server.Hostname())
-	stream, secure := c.socket, c.server.Scheme == "ldaps"
+	stream, secure := net.Conn(c.socket), c.server.Scheme == "ldaps"
 	if secure {
 		client := tls.Client(stream, config)
 		if err := client.Handshake(); err != nil {
@@ -110,9 +131,28 @@ func (p *pool) start(c *conn) error {
 	return nil
 }
 
+// reuse is use for an idle connection. It gives up early if the server is silent, so that time is left
+// for a new one. The other idle connections have probably met the same fault, so it closes them too.
+func (p *pool) reuse(ctx context.Context, c *conn, f func(*conn) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	patience := time.AfterFunc(dial.ReusePatience(ctx, time.Duration(c.socket.slowest.Load())), func() {
+		if c.socket.silent() {
+			cancel()
+		}
+	})
+	defer patience.Stop()
+	err := p.use(ctx, c, f)
+	if !answered(err) && c.socket.silent() {
+		p.take(nil)
+	}
+	return err
+}
+
 // use calls f, which the end of ctx interrupts, and then keeps or closes c.
 func (p *pool) use(ctx context.Context, c *conn, f func(*conn) error) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.socket.Close() })
+	c.socket.asked.Store(new(time.Now()))
 	err := f(c)
 	if intact := stop(); intact && answered(err) && p.opts.IdleTimeout > 0 {
 		c.used = time.Now()
