@@ -219,6 +219,9 @@ func (svc *queueService) DeclareQueue(ctx context.Context, r *adminv1.DeclareQue
 		return nil, err
 	}
 	existed := svc.broker.State().Queue(q.GetVhost(), q.GetName()) != nil
+	if !existed && q.GetLeader() != "" && svc.broker.Cluster().Draining(svc.broker.NodeID()) {
+		return nil, notHere("node '%s' is being drained, and takes no new queues", q.GetLeader())
+	}
 	spec := cluster.QueueSpec{Name: q.GetName(), Durable: q.GetDurable(), AutoDelete: q.GetAutoDelete(), Arguments: args,
 		Classic: q.GetType() == meta.TypeClassic, Here: q.GetLeader() != ""}
 	if _, err := access.DeclareQueue(spec); err != nil {

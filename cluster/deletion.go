@@ -38,6 +38,9 @@ func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h que
 func (d *deleter) deleteNow(ctx context.Context, actor string, q *meta.Queue, h queue.Handle, ifUnused, ifEmpty bool) (messages int, err error) {
 	unlock := d.finder.engines.lockDelete(q.ID)
 	defer unlock()
+	if d.finder.cluster.State().Homeless(q) {
+		return 0, d.deleteHomeless(ctx, actor, q)
+	}
 	messages, held, err := d.records.prepareDelete(ctx, q, h, ifUnused, ifEmpty)
 	if errors.Is(err, queue.ErrGone) {
 		return 0, d.awaitDeleted(q)
@@ -69,6 +72,16 @@ func (d *deleter) deleteNow(ctx context.Context, actor string, q *meta.Queue, h 
 		return 0, err
 	}
 	return messages, nil
+}
+
+// deleteHomeless deletes a queue that no node has. It is empty and unused, so every condition holds.
+func (d *deleter) deleteHomeless(ctx context.Context, actor string, q *meta.Queue) error {
+	command := d.command(q)
+	_, err := d.finder.cluster.ProposeAs(d.records.deleting(ctx, command, new(audit.Count)), actor, command)
+	if errors.Is(err, meta.ErrNoQueue) {
+		return d.awaitDeleted(q)
+	}
+	return err
 }
 
 // overdue is how long the leader of a condemned queue leaves the proposal to the caller of delete.

@@ -128,10 +128,10 @@ func (a *Access) newExchange(s *ExchangeSpec) meta.Exchange {
 		ManagedBy:  s.ManagedBy,
 	}
 	if x.Type == exchange.Delayed || x.Type == exchange.RecentHistory {
-		x.Leader = a.broker.opts.NodeID
+		x.Leader = a.broker.leaders.Place(a.State(), false).Node
 	}
 	if exchangeDeduplication(x.Arguments) != nil {
-		x.Sequencer = a.broker.opts.NodeID
+		x.Sequencer = a.broker.leaders.Place(a.State(), false).Node
 	}
 	return x
 }

@@ -239,7 +239,10 @@ func (a *Access) makeQueue(r resource, s *QueueSpec, namedQuorum bool) (q *meta.
 		propose = func() (meta.Result, error) { return a.declareOwned(declare) }
 	}
 	result, err := a.broker.cluster.InRun(func() (meta.Owner, meta.Result, error) {
-		leader := a.broker.leaders.Place(a.State(), !s.Exclusive && !s.Here && a.balanced(&declared, s.Arguments))
+		leader := a.broker.cluster.Run()
+		if !s.Exclusive && !s.Here { // Place leaves out this node while it drains
+			leader = a.broker.leaders.Place(a.State(), a.balanced(&declared, s.Arguments))
+		}
 		if s.Turn > 0 {
 			leader = a.broker.leaders.PlaceInTurn(s.Turn)
 		}

@@ -434,6 +434,7 @@ func TestCloseFinishesAutoDelete(t *testing.T) {
 func TestUnavailableQueue(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
+	n.propose(meta.PutNode{Node: meta.Node{Name: "n2"}})
 	n.propose(meta.DeclareQueue{Queue: meta.Queue{VHost: "/", Name: "far", Type: typeClassic, Durable: true, Leader: "n2"}})
 	a := n.connect()
 	const down = "NOT_FOUND - home node 'n2' of durable queue 'far' in vhost '/' is down or inaccessible"

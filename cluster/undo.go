@@ -120,7 +120,7 @@ func (b *Broker) exchangeUndoAge(x *meta.Exchange) time.Duration {
 		return 0
 	}
 	set := b.SettingsOf(store)
-	if set.Frozen {
+	if set.Frozen || s.Homeless(store) { // no node would empty the shelf of a homeless one
 		return 0
 	}
 	return UndoAge(b.policies.withUndoDefaults(s, store, set))
@@ -218,7 +218,7 @@ func Forever(ctx context.Context) context.Context { return context.WithValue(ctx
 // deletionOf returns the command that deletes q, and leaves a shelf if undo applies.
 func (b *Broker) deletionOf(q *meta.Queue) meta.DeleteQueue {
 	c := meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}
-	if mayShelve(b.State(), q) {
+	if s := b.State(); mayShelve(s, q) && !s.Homeless(q) {
 		c.Shelve = shelveFor(b.SettingsOf(q))
 	}
 	return c

@@ -11,9 +11,11 @@ import (
 const manyQueues = 1000
 
 // Place chooses the leader of a new queue: this node or, if balanced is set, the node with the
-// fewest queues in s.
+// fewest queues in s. A node that is draining or has left chooses itself only if no other takes queues.
 func (l *Leaders) Place(s *meta.State, balanced bool) meta.Owner {
-	if l.network == nil || !balanced {
+	self := s.Node(l.cluster.NodeID())
+	inService := self != nil && !self.Draining
+	if l.network == nil || (inService && !balanced) {
 		return l.cluster.Run()
 	}
 	var best []meta.Owner

@@ -16,6 +16,7 @@ func TestLedElsewhere(t *testing.T) {
 		n := startNode(t, "a")
 		for _, c := range []meta.Command{
 			meta.PutVHost{VHost: meta.VHost{Name: "v"}},
+			meta.PutNode{Node: meta.Node{Name: "b"}},
 			meta.DeclareQueue{Queue: meta.Queue{VHost: "v", Name: "far", Type: "classic", Durable: true, Leader: "b"}},
 		} {
 			_, err := n.cluster.Propose(t.Context(), c)

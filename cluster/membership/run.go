@@ -93,12 +93,17 @@ const endTimeout = 2 * time.Second
 
 // InRun commits a change that creates something owned by a run. If the cluster has ended that run,
 // InRun retries in the next one: clients may return before a node that was declared down has
-// started it. propose returns the run that it used.
+// started it. It also retries if the run was that of another node, which has been removed. propose
+// returns the run that it used.
 func (c *Cluster) InRun(propose func() (meta.Owner, meta.Result, error)) (meta.Result, error) {
 	ctx, cancel := context.WithTimeout(c.tasks.Staying(), c.opts.CommitTimeout)
 	defer cancel()
 	for {
 		run, r, err := propose()
+		removed := errors.Is(err, meta.ErrNoNode) && run.Node != c.opts.NodeID && c.State().Node(run.Node) == nil
+		if removed && ctx.Err() == nil {
+			continue
+		}
 		if !errors.Is(err, meta.ErrOwnerEnded) || !c.awaitRun(ctx, run) {
 			return r, err
 		}

@@ -7,7 +7,8 @@ import (
 
 // DeclareExchange creates an exchange, or returns the existing one for the caller to compare. An
 // existing exchange changes in one case only: if it is equivalent but predates sequencers, it gets
-// the command's Sequencer. Errors: ErrNoVHost, ErrOwnerEnded, ErrNoReplicaGroup.
+// the command's Sequencer. Errors: ErrNoVHost, ErrOwnerEnded, ErrNoNode,
+// ErrNoReplicaGroup.
 type DeclareExchange struct {
 	Exchange Exchange
 	// Group is the replica group for the store and the sequencer of a durable exchange, 0 for none.
@@ -25,7 +26,7 @@ type DeleteExchange struct {
 
 // DeclareQueue creates a queue, or returns the existing one for the caller to compare. Queue.ID is
 // ignored: a new queue gets an id that was never used. Errors: ErrNoVHost, ErrOwnerEnded,
-// ErrNoReplicaGroup.
+// ErrNoNode, ErrNoReplicaGroup.
 type DeclareQueue struct{ Queue Queue }
 
 // DeleteQueue deletes a queue and its bindings. ID must match, so that a delayed command does not
@@ -73,13 +74,16 @@ func (c DeclareExchange) apply(t *txn) (Result, error) {
 		if x.Sequencer == "" || old.Sequencer != "" || old.Owner != x.Owner || old.Type != x.Type || !bytes.Equal(old.Arguments, x.Arguments) {
 			return Result{Exchange: old}, nil
 		}
+		if err := needHomes(t, x.Sequencer); err != nil {
+			return Result{}, err
+		}
 		sequenced := *old
 		sequenced.Sequencer = x.Sequencer
 		t.replaceExchange(old, &sequenced)
 		t.putOwn(sequenced.sequencer(), 0)
 		return Result{Exchange: &sequenced}, nil
 	}
-	if err := needRunning(t, x.Owner); err != nil {
+	if err := cmp.Or(needRunning(t, x.Owner), needHomes(t, x.Leader, x.Sequencer)); err != nil {
 		return Result{}, err
 	}
 	if c.Group != 0 {
@@ -120,7 +124,7 @@ func (c DeclareQueue) apply(t *txn) (Result, error) {
 	if old, ok := find(t.queues, q.VHost, q.Name); ok {
 		return Result{Queue: old}, nil
 	}
-	if err := needRunning(t, q.Owner); err != nil {
+	if err := cmp.Or(needRunning(t, q.Owner), needHomes(t, q.Leader)); err != nil {
 		return Result{}, err
 	}
 	if q.Group != 0 || q.IsStream() {

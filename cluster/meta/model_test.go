@@ -232,6 +232,9 @@ func (m *model) apply(c Command) (created bool, err error) {
 		if err := m.running(q.Owner); err != nil {
 			return false, err
 		}
+		if q.Leader != "" && missing(m.nodes, q.Leader, ErrNoNode) != nil {
+			return false, ErrNoNode
+		}
 		if q.Group != 0 && missing(m.groups, id(q.Group), ErrNoReplicaGroup) != nil {
 			return false, ErrNoReplicaGroup
 		}

@@ -131,6 +131,7 @@ func TestTailWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t.TempDir())
 	g := open(t, o)
+	propose(t, g, StartNode{Node: "n1"})
 	for range tailAfter {
 		propose(t, g, queue("early"))
 	}

@@ -94,6 +94,7 @@ const (
 	FeatureHeirs         Feature = 19 // RemoveNode.Heir
 	FeatureLateRescues   Feature = 19 // a copy waits after a promotion that it has missed, and a detached one can be rescued
 	FeatureSmallWindows  Feature = 20 // the transfer of a snapshot names the size of its window
+	FeatureHomes         Feature = 20 // a new queue or store is refused if its node is no member
 	FeatureTransactions  Feature = 20 // stored; Transaction
 	FeatureManaged       Feature = 20 // stored; objects name the owner whose files manage them
 	FeatureAltering      Feature = 20 // stored; queues and exchanges change their arguments in place
