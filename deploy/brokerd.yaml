@@ -430,7 +430,7 @@ cluster:
 #  failure_timeout: 1.5s
 ## This node counts as slow, and lets others lead, if its disk, network or CPU takes three times as long as theirs plus this margin. On a distant node that is meant to lead, set it above the round trip.
 #  slow_margin: 10ms
-## How long a node with an empty data directory and cluster.secret or cluster.tls, but without cluster.join and cluster.initial, waits before it founds a cluster. If a cluster looks for a member at its address meanwhile, it joins that instead.
+## How long a node with an empty data directory and cluster.secret or cluster.tls, but without cluster.join and cluster.initial, waits before it founds a cluster. If a cluster looks for a member of its name at its address meanwhile, it joins that instead.
 #  founding_wait: 2s
 ## Time after which a node whose process has ended counts as down, and its exclusive and transient queues are deleted. Until then, clients that declare or consume its queues wait. A node that hangs or is cut off gets cluster.silence_timeout, but at least this time plus five seconds.
 #  node_timeout: 5s

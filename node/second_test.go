@@ -79,8 +79,7 @@ func (c *three) testCopyStaysOut(t *testing.T) {
 func (c *three) testNamesakeStaysOut(t *testing.T) {
 	testwait.Long(t)
 	member, old := c.Nodes[2], c.id(2)
-	second := member.Namesake(t.TempDir())
-	second.Config.Cluster.Advertise = member.Config.Cluster.Listen
+	second := member.Clone(t.TempDir())
 	startUntil(t, second, "an operator")
 	if !finds(t, c.Nodes[0], "second_processes", "but not its data") {
 		t.Error("the doctor does not name the process")

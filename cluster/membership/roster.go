@@ -109,8 +109,10 @@ const callWait = 5 * time.Second
 func (c *Cluster) refetch(ctx context.Context, form *formation, damage error, erased bool) error {
 	if c.network != nil && c.recalled.Checksum == 0 && len(c.peers()) == 0 {
 		form.probeConfigured(ctx)
-		if _, err := form.awaitCallers(ctx, callWait); err != nil {
-			return err
+		if len(c.peers()) == 0 {
+			if _, err := form.awaitCallers(ctx, callWait); err != nil {
+				return err
+			}
 		}
 	}
 	if c.network == nil || len(c.peers()) == 0 {

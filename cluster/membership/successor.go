@@ -107,16 +107,14 @@ type namesakeError struct {
 func (e *namesakeError) Unwrap() error { return e.error }
 
 // awaitCallers returns the addresses of members of a cluster that call this node within wait. They
-// look for the member that had its address, so this node must not found a cluster beside theirs.
+// look for the member that had its name, so this node must not found a cluster beside theirs.
 func (f *formation) awaitCallers(ctx context.Context, wait time.Duration) (join []string, err error) {
 	for end := time.Now().Add(wait); ; {
-		for _, id := range f.network.Known() {
-			if id.Cluster != "" {
-				join = append(join, id.Address)
-			}
+		for _, id := range f.network.Inviters() {
+			join = append(join, id.Address)
 		}
 		if join != nil {
-			f.log.Warn("this node has no metadata, but a cluster has a member at this address: joining it", "members", join)
+			f.log.Warn("this node has no metadata, but a cluster has a member of its name at this address: joining it", "members", join)
 		}
 		if join != nil || !time.Now().Before(end) {
 			return join, nil

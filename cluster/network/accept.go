@@ -128,10 +128,16 @@ func (n *Network) identify(ctx context.Context, raw net.Conn) (*conn, kind, erro
 	if err != nil {
 		return nil, 0, err
 	}
-	id, k, err := p.accept(c, n.admit)
+	id, k, err := p.accept(c, func(k kind) code {
+		if !n.mayCampaign(p.theirs) {
+			return codeNotReady
+		}
+		return n.admit(k)
+	})
 	if k != kindTool && (err == nil || errors.Is(err, ErrWrongNode) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrBusy)) {
 		n.callers.note(p.theirs, raw.RemoteAddr())
 		n.recordHandshake(id, "")
+		n.invitations.note(p.id, p.theirs)
 	}
 	if err != nil {
 		return nil, 0, handshakeError(err)

@@ -28,6 +28,8 @@ type conn struct {
 	network  *Network
 	peer     Identity
 	run      [runSize]byte // of the peer's process
+	standing standing      // of that process at the time of the handshake
+	began    time.Time     // the end of the handshake
 	cluster  string        // this node's cluster id at the time of the handshake
 	secure   bool          // encrypted
 
@@ -35,8 +37,9 @@ type conn struct {
 	route *route
 	kind  kind
 
-	works bool // see kind.works; it never changes
-	grpc  bool // of kindGRPC; likewise
+	works     bool // see kind.works; it never changes
+	grpc      bool // of kindGRPC; likewise
+	campaigns bool // of kindRaft, and dialed by the peer; likewise
 
 	read    atomic.Uint64 // total bytes read; grpcLink.watch uses it to detect a dead peer
 	burst   burst
@@ -231,7 +234,9 @@ func (n *Network) newHandshake(c net.Conn) (*handshake, error) {
 func (n *Network) established(c, raw net.Conn, p *handshake, peer Identity, k kind) (*conn, error) {
 	_, secure := c.(*tls.Conn)
 	e := &conn{Conn: c, raw: raw, network: n, peer: peer, run: p.theirs.run, cluster: p.id.Cluster, secure: secure, works: k.works()}
+	e.standing, e.began = p.theirs.standing, time.Now()
 	e.grpc = k == kindGRPC
+	e.campaigns = k == kindRaft && p.theirs.want != "" // only a dialer sets want
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {

@@ -59,6 +59,8 @@ type watched struct {
 	choked  bool   // see echo.go
 	pulse   Pulse
 	route   *route // never nil
+	// answered is the process that has last answered a dial; see callback.go.
+	answered [runSize]byte
 }
 
 // heard reports whether the node's beats arrive over a link that carries data too.
@@ -141,10 +143,16 @@ func (n *Network) Changed() <-chan struct{} {
 
 // Watch sets the nodes that the failure detector watches. It ignores this node's own id.
 func (n *Network) Watch(nodes []string) {
+	if added := n.setWatched(nodes); added {
+		n.endCampaigns()
+	}
+}
+
+func (n *Network) setWatched(nodes []string) (added bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
-		return
+		return false
 	}
 	d := &n.detector
 	d.update(func() (changed bool) {
@@ -162,11 +170,13 @@ func (n *Network) Watch(nodes []string) {
 			ctx, cancel := context.WithCancel(n.life)
 			w := &watched{node: node, cancel: cancel, called: make(chan struct{}, 1), route: newRoute("")}
 			d.nodes[node] = w
+			added = true
 			n.running.Go(func() { n.listen(ctx, w) })
 			n.running.Go(func() { n.steer(ctx, w) })
 		}
 		return changed
 	})
+	return added
 }
 
 // listen receives the beats of a node, and reconnects when they stop, until ctx ends.

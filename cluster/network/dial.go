@@ -123,8 +123,11 @@ func (n *Network) handshake(ctx context.Context, raw net.Conn, address string, k
 		return nil, Identity{}, err
 	}
 	p.secret = n.secrets[m.secret]
+	wanted, _ := n.book.identity(want) // a probe wants none
+	p.wantName = wanted.Name
 	id, err := p.dial(c, k, want)
 	if err == nil || errors.Is(err, ErrWrongNode) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrBusy) {
+		n.detector.noteAnswer(p.theirs)
 		n.recordHandshake(id, address)
 		host := hostPart(address)
 		n.book.recordName(host, n.names.Known(host))

@@ -21,6 +21,7 @@ type handshake struct {
 	run      [runSize]byte // of this process
 	standing standing      // likewise
 	screen   *screening    // may be nil
+	wantName string        // dialer: the name of the wanted node; see invitation.go
 	theirs   *hello        // nil until it has arrived
 }
 
@@ -112,6 +113,9 @@ func (p *handshake) dial(rw io.ReadWriter, k kind, want string) (Identity, error
 	}
 	own := p.screen.judge(theirs, checkIdentities(p.id, theirs.id, want))
 	p.screen.heed(theirs, own, verdict)
+	if own == codeWrongNode && p.stranger(theirs.id) {
+		return theirs.id, p.explain(own, theirs, mine.want, k)
+	}
 	if _, err := rw.Write(message(typeFinal, p.statement(roleFinal, own, t))); err != nil {
 		return Identity{}, err
 	}

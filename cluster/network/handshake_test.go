@@ -114,6 +114,7 @@ func TestHandshakeFailuresAreClearOnBothSides(t *testing.T) {
 			change:      func(d, l *handshake) { old(d); newer(l) },
 			dialerTexts: []string{"protocol 1 to 2", "4 to 6"}, listenerTexts: []string{"protocol 4 to 6", "1 to 2"}},
 		{name: "other node", dialer: newParty(t, "a", "", "s"), listener: newParty(t, "b", "", "s"), want: "z", err: ErrWrongNode,
+			change:      func(d, _ *handshake) { d.wantName = "name-b" },
 			dialerTexts: []string{"looked for node z", "found name-b (b)"}, listenerTexts: []string{"name-a (a) looked for node z", "name-b (b)"}},
 		{name: "itself", dialer: newParty(t, "a", "", "s"), listener: newParty(t, "a", "", "s"), err: ErrSelf,
 			dialerTexts: []string{"name-a (a)"}, listenerTexts: []string{"name-a (a)"}},

@@ -37,6 +37,7 @@ type Network struct {
 	traffic      traffic
 	processes    processes
 	callers      callers
+	invitations  invitations
 	withdrawn    atomic.Bool // see Withdraw
 	log          *slog.Logger
 

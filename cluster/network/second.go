@@ -165,7 +165,8 @@ func (n *Network) incumbent(node string) (*grpcLink, *conn) {
 }
 
 // calledByAnother reports whether the node of a hello has gRPC connections here, and all are of other
-// processes. Unlike an idle connection of Raft, they end within seconds of their process.
+// processes, of which one holds the place. Unlike an idle connection of Raft, they end within seconds
+// of their process.
 func (n *Network) calledByAnother(theirs *hello) (another bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -176,7 +177,7 @@ func (n *Network) calledByAnother(theirs *hello) (another bool) {
 		if c.run == theirs.run {
 			return false
 		}
-		another = true
+		another = another || n.holdsPlace(c)
 	}
 	return another
 }

@@ -296,7 +296,7 @@ type Cluster struct {
 	TargetSize     int           // running nodes that a health check expects
 	InitialWait    time.Duration // until a part of Initial founds the cluster; 0: a majority does
 	AutoBalance    bool
-	FoundingWait   time.Duration // for a cluster that looks for a member at this address
+	FoundingWait   time.Duration // for a cluster that looks for a member of this name
 	QueueWait      time.Duration // of a request, for the failed node of its classic queue
 	SlowMargin     time.Duration // 0 if this node never counts as slow
 	NodeTimeout    time.Duration // after which an unreachable node counts as down

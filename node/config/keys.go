@@ -472,7 +472,7 @@ var generalKeys = slices.Concat([]Key{
 		Help: "This node counts as slow, and lets others lead, if its disk, network or CPU takes three times as long as theirs plus this margin. On a distant node that is meant to lead, set it above the round trip."},
 	{Name: "cluster.founding_wait", Default: "2s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.FoundingWait }, 0, 100*time.Millisecond, time.Hour, "none"),
-		Help: "How long a node with an empty data directory and `cluster.secret` or `cluster.tls`, but without `cluster.join` and `cluster.initial`, waits before it founds a cluster. If a cluster looks for a member at its address meanwhile, it joins that instead."},
+		Help: "How long a node with an empty data directory and `cluster.secret` or `cluster.tls`, but without `cluster.join` and `cluster.initial`, waits before it founds a cluster. If a cluster looks for a member of its name at its address meanwhile, it joins that instead."},
 	{Name: "cluster.node_timeout", Default: "5s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.NodeTimeout }, 0, 500*time.Millisecond, time.Hour, ""),
 		Help: "Time after which a node whose process has ended counts as down, and its exclusive and transient queues are deleted. Until then, clients that declare or consume its queues wait. A node that hangs or is cut off gets `cluster.silence_timeout`, but at least this time plus five seconds."},
