@@ -18,13 +18,19 @@ const (
 	secondEmpty part = "second-empty" // it has the member's name and address, and no data
 )
 
-var secondProcesses = parts{secondCopy, secondEmpty}
+var (
+	besideMembers   = parts{secondCopy, secondEmpty}
+	secondProcesses = slices.Concat(besideMembers, beforeMembers)
+)
 
 // secondEvents returns the second process in focus. Without a focus, some seeds have one.
 func (s scenario) secondEvents(focus parts) []event {
 	rng, kinds := s.random("second process"), focus.among(secondProcesses)
 	if len(focus) == 0 && rng.IntN(10) == 0 {
 		kinds = secondProcesses
+	}
+	if turn := int(s.Seed % seriesLength); len(focus) == 0 && turn < len(beforeMembers) { // eventTurns is full
+		kinds = parts{beforeMembers[turn]}
 	}
 	if len(kinds) == 0 {
 		return nil
@@ -39,7 +45,14 @@ func (w *world) playSecondProcesses() {
 		if secondProcesses.has(e.Part) && len(nodes) >= startNodes {
 			w.await("relay", w.linkedDirectly)
 			member := nodes[e.Node%len(nodes)]
-			w.require("process", w.Record(incident(e.Part, member), func() error { return w.runBeside(e, member) }))
+			run := w.runBeside
+			switch e.Part {
+			case cloneFirst:
+				run = w.runClone
+			case reusedAddress:
+				run = w.lendAddress
+			}
+			w.require("process", w.Record(incident(e.Part, member), func() error { return run(e, member) }))
 		}
 	}
 }
@@ -67,9 +80,7 @@ func (w *world) runBeside(e event, member *testcluster.Node) error {
 
 func (w *world) newSecond(e event, member *testcluster.Node) (second *testcluster.Node) {
 	if e.Part == secondEmpty {
-		second = member.Namesake(w.t.TempDir())
-		second.Config.Cluster.Advertise = member.Config.Cluster.Listen
-		return second
+		return member.Clone(w.t.TempDir())
 	}
 	w.whileDown(restart, member, func() {
 		dir, err := member.CopyData()

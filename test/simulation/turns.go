@@ -23,7 +23,7 @@ var (
 		{blockPublish, purges, singleActive},
 		{leases, bytesQuota, rateQuota, backlog},
 	}
-	eventTurns = slices.Concat(workloadParts, parts{rejoin, sickDisk, fullDisk, memoryAlarm, pauseQueues, backUp}, laggingCuts, secondProcesses)
+	eventTurns = slices.Concat(workloadParts, parts{rejoin, sickDisk, fullDisk, memoryAlarm, pauseQueues, backUp}, laggingCuts, besideMembers)
 )
 
 // turnLane is the name of the added lane.
