@@ -96,6 +96,9 @@ func MayKeep(q *meta.Queue) bool {
 
 // mayShelve reports whether undo applies to the deletion of q.
 func mayShelve(s *meta.State, q *meta.Queue) bool {
+	if s.Homeless(q) { // no node would empty its shelf
+		return false
+	}
 	return MayKeep(q) || (q.IsStream() && !q.Hidden() && widerUndo(s))
 }
 
@@ -218,7 +221,7 @@ func Forever(ctx context.Context) context.Context { return context.WithValue(ctx
 // deletionOf returns the command that deletes q, and leaves a shelf if undo applies.
 func (b *Broker) deletionOf(q *meta.Queue) meta.DeleteQueue {
 	c := meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}
-	if s := b.State(); mayShelve(s, q) && !s.Homeless(q) {
+	if mayShelve(b.State(), q) {
 		c.Shelve = shelveFor(b.SettingsOf(q))
 	}
 	return c
