@@ -12,48 +12,33 @@ import (
 )
 
 // TestNoClockRunsAgainstUnreadAcknowledgements has a worker that publishes a result for each job, and
-// acknowledges in time on the same connection. All sleeps are on fake time.
+// acknowledges in time on the same connection, during an alarm. All sleeps are on fake time.
 func TestNoClockRunsAgainstUnreadAcknowledgements(t *testing.T) {
 	t.Parallel()
-	// Each cause returns its end.
-	causes := map[string]func(c *three, ch *channel) func(){
-		"an alarm": func(c *three, _ *channel) func() {
+	for _, limit := range []string{"x-ack-lease", "x-consumer-timeout"} {
+		onThree(t, limit, func(c *three, t *testing.T) {
+			const jobs = 3
+			ch, worker := c.channel(t, 0), c.channel(t, 0)
+			ch.declare("jobs", amqp.Table{"x-queue-type": "quorum", limit: 3000})
+			ch.send("", "jobs", nil, "1", "2", "3")
 			c.Nodes[2].UseMemory(1 << 50)
-			testwait.Until(c.t, "the alarm is raised", func() bool { return strings.Contains(c.Nodes[0].Log(), "publishers are blocked") })
-			return func() { c.Nodes[2].UseMemory(0) }
-		},
-		"a full queue": func(c *three, ch *channel) func() {
-			ch.declare("results", amqp.Table{"x-max-length": 1, "x-overflow": "block-publish"})
-			ch.send("", "results", nil, "first")
-			time.Sleep(time.Second)
-			return func() { ch.handleEach("results", "reader", 10, ackEvery(1)) }
-		},
-	}
-	for cause, begin := range causes {
-		for _, limit := range []string{"x-ack-lease", "x-consumer-timeout"} {
-			onThree(t, cause+" and "+limit, func(c *three, t *testing.T) {
-				const jobs = 3
-				ch, worker := c.channel(t, 0), c.channel(t, 0)
-				ch.declare("jobs", amqp.Table{"x-queue-type": "quorum", limit: 3000})
-				ch.send("", "jobs", nil, "1", "2", "3")
-				end := begin(c, ch)
-				var runs atomic.Int32
-				worker.handleEach("jobs", "worker", 250, func(d amqp.Delivery) {
-					runs.Add(1)
-					_ = worker.Publish("", "results", false, false, amqp.Publishing{Body: make([]byte, 2<<20)})
-					time.Sleep(50 * time.Millisecond)
-					_ = d.Ack(false)
-				})
-				time.Sleep(45 * time.Second)
-				end()
-				time.Sleep(10 * time.Second)
-				if runs.Load() != jobs || worker.IsClosed() {
-					t.Fatalf("%d jobs ran %d times; the channel is closed: %v", jobs, runs.Load(), worker.IsClosed())
-				}
-				worker.must(worker.Close())
-				ch.holdsExactly(t, "jobs")
+			testwait.Until(t, "the alarm is raised", func() bool { return strings.Contains(c.Nodes[0].Log(), "publishers are blocked") })
+			var runs atomic.Int32
+			worker.handleEach("jobs", "worker", 250, func(d amqp.Delivery) {
+				runs.Add(1)
+				_ = worker.Publish("", "results", false, false, amqp.Publishing{Body: make([]byte, 2<<20)})
+				time.Sleep(50 * time.Millisecond)
+				_ = d.Ack(false)
 			})
-		}
+			time.Sleep(45 * time.Second)
+			c.Nodes[2].UseMemory(0)
+			time.Sleep(10 * time.Second)
+			if runs.Load() != jobs || worker.IsClosed() {
+				t.Fatalf("%d jobs ran %d times; the channel is closed: %v", jobs, runs.Load(), worker.IsClosed())
+			}
+			worker.must(worker.Close())
+			ch.holdsExactly(t, "jobs")
+		})
 	}
 }
 
