@@ -28,3 +28,22 @@ func TestConvertedQueue(t *testing.T) {
 		}
 	}
 }
+
+// A file that names no type fits a queue of any type, also after a conversion.
+func TestFileWithoutTypeFitsConvertedQueue(t *testing.T) {
+	t.Parallel()
+	d := mustParse(t, []byte(`{"queues":[{"vhost":"/","name":"q","durable":true}]}`), "untyped")
+	for _, c := range []struct {
+		declared wire.Table
+		is       string
+	}{
+		{nil, "quorum"},
+		{wire.Table{{Name: queueType, Value: wire.String("classic")}}, "quorum"},
+		{wire.Table{{Name: queueType, Value: wire.String("quorum")}}, "classic"},
+	} {
+		have := &queue{Queue: meta.Queue{VHost: "/", Name: "q", Type: c.is, Durable: true, Arguments: c.declared.Encode()}}
+		if step := compare(nil, have, d.items[Queues][0]); step.Action != Unchanged {
+			t.Errorf("a %s queue that was declared with %v: %v", c.is, c.declared, &step)
+		}
+	}
+}

@@ -141,7 +141,7 @@ func inherit(s *meta.State, have, want item) item {
 		return &v
 	case *queue:
 		q := *want.(*queue)
-		if v, ok := table(old.Arguments).Get(queueType); ok && !q.typed {
+		if v, ok := old.arguments().Get(queueType); ok && !q.typed {
 			q.Type, q.Arguments = old.Type, table(q.Arguments).Set(queueType, v).Encode()
 		}
 		return &q
