@@ -15,7 +15,6 @@ func TestLedElsewhere(t *testing.T) {
 	testbubble.Run(t, func(t *testing.T) {
 		n := startNode(t, "a")
 		for _, c := range []meta.Command{
-			meta.PutNode{Node: meta.Node{Name: "b", CommandVersion: meta.CommandVersion}},
 			meta.PutVHost{VHost: meta.VHost{Name: "v"}},
 			meta.PutNode{Node: meta.Node{Name: "b"}},
 			meta.DeclareQueue{Queue: meta.Queue{VHost: "v", Name: "far", Type: "classic", Durable: true, Leader: "b"}},

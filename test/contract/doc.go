@@ -43,6 +43,12 @@
 //	removed      What was ready at a purge or a deletion never comes.
 //	paused       A paused queue delivers nothing.
 //
+// Definitions files that are applied under traffic ([Deployed]) have these:
+//
+//	one topology A message reaches the queues of the old file or of the new one.
+//	deployed     A confirmed message reaches a queue or its dead letters, also if a file takes steps.
+//	whole file   An export or a backup equals one file, also after a crash.
+//
 // A forced [Promotion] forks the history. These rules then replace those of loss, order and repeats:
 //
 //	promoted     The successor has what was confirmed and unsettled at the instant that it states.

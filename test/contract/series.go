@@ -34,7 +34,7 @@ var ownBounds = map[string]int{
 
 // lossRules are those that account for confirmed messages.
 var lossRules = []string{"lost", "promoted", "rescued", "handed back", "kept", "broadcast", "lagging confirm", "token",
-	"vault", "backup", "delayed job", "undo"}
+	"vault", "backup", "delayed job", "undo", "deployed"}
 
 // Weaknesses describes where a series has proved too little: each of the given rules that has judged
 // no case, and any rule that surely excuses more than its share.

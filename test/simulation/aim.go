@@ -50,6 +50,11 @@ func (w *world) awaitCue(l *lane, o contract.Outcome, rng *rand.Rand) {
 
 // aim waits for the cue of a fault, and returns it with its victim.
 func (w *world) aim(e event) event {
+	if w.deployer != nil {
+		if aimed, ok := w.deployer.interrupt(e); ok {
+			return aimed
+		}
+	}
 	lanes := slices.DeleteFunc(slices.Clone(w.lanes), func(l *lane) bool { return !l.has(queues...) })
 	if !w.Aimed || !sudden.has(e.Part) || len(lanes) == 0 {
 		return e

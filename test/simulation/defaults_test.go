@@ -34,6 +34,11 @@ var defaults = map[string]struct {
 		},
 		Events: inTurn(kill, kill, isolate, kill),
 	}, []string{contract.QuorumAcks, "counted", "marked", "gap", "two priorities"}},
+	"files": {scenario{
+		Seed: 6, Latency: 2 * time.Millisecond,
+		Lanes:  map[string]parts{"a": {classic}},
+		Events: append(inTurn(kill, backUp, isolate, killAll), event{Part: topologyFiles}),
+	}, []string{"one topology", "deployed", "whole file", "managed"}},
 	"power cuts": {scenario{
 		Seed: 3, Aimed: true, Paging: true, From: meta.Release05,
 		Lanes: map[string]parts{

@@ -26,9 +26,11 @@
 // the faults (retrials.go). A plain "go test" runs the scenarios in defaults_test.go.
 //
 // A seed may also choose short logs, shortages of memory and disk, and workloads that run beside the
-// lanes: temporary queues, retained messages, wills, redrives, undo and broadcasts. See workloads.go. A
-// power cut may strike a leader whose disk lags (lagging.go). In the end one node may turn sick, and
-// the others must stay fast (sickness.go). A second process may then claim a member's place (second.go).
+// lanes: temporary queues, retained messages, wills, redrives, undo and broadcasts. See workloads.go. One
+// applies random definitions files under traffic, and most sudden faults then strike in the middle of a file
+// (deployer.go). A power cut may strike a leader whose disk lags (lagging.go). In the end one node may turn
+// sick, and the others must stay fast (sickness.go). A second process may then claim a member's place
+// (second.go).
 //
 // About half of the seeds have a passing fault of 1 to 50 s on one node: read errors, a stalled disk or
 // network, the loss of large packets, or a wrong clock (passing.go). Afterwards nothing confirmed may be

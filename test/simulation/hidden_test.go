@@ -108,6 +108,17 @@ func TestHiddenFeatures(t *testing.T) {
 			}
 		}
 	})
+	t.Run(string(topologyFiles), func(t *testing.T) {
+		t.Parallel()
+		s := proofScenario(parts{transient}, false)
+		s.Events, s.Hidden[string(topologyFiles)] = []event{{Part: topologyFiles}}, topologyFiles
+		r := simulate(t, s, "")
+		for _, rule := range []string{"one topology", "deployed", "whole file", "managed"} {
+			if !r.breaks(rule) {
+				t.Errorf("applying files in parts does not break the rule %q, but %.200v", rule, r.Violations)
+			}
+		}
+	})
 	t.Run("none hidden", func(t *testing.T) {
 		t.Parallel()
 		if r := simulate(t, proofScenario(sorted(proofs), false), ""); len(r.Violations) > 0 {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -42,7 +43,7 @@ func (w *world) operate(e event) {
 		var all sync.WaitGroup
 		for _, q := range r.GetQueues() {
 			if change := w.changeOf(e.Part, n.Admin(), q, rng); change != nil {
-				if p := part(q.GetVhost()); temporaries.has(p) || p == undone || p == tenants {
+				if p := part(q.GetVhost()); temporaries.has(p) || p == undone || p == tenants || strings.HasPrefix(q.GetName(), guestPrefix) {
 					try := change
 					change = func() error { _ = try(); return nil } // the queue may go, or belong to a connection
 				}

@@ -10,6 +10,7 @@ var seriesRules = []string{
 	"interrupted", "kept", "lease", "length", "limit", "lost", "marked", "operation", "order", "paced", "paused",
 	"priority", "rate", "redrive", "rejoin", "removed", "repeat", "restored", "retained", "retention", "returned",
 	"shared", "single", "stored", "ttl", "undo", "undone once", "will", "broadcast", "second process",
+	"deployed", "one topology", "whole file",
 }
 
 // standbyRules is seriesRules for a series with a standby.
@@ -21,7 +22,7 @@ var standbyRules = []string{
 // rules explains the rules that the simulation checks beside those of package contract.
 var rules = map[string]string{
 	"operation": "A failed request of the operator has a fault as its cause.",
-	"upkeep":    "So has a failed move, conversion, drain, pause, backup or change of a policy.",
+	"upkeep":    "So has a failed move, conversion, drain, pause, backup, change of a policy or definitions file.",
 	"stale":     "Every node that is not cut off routes by an answered bind or unbind.",
 	"metadata":  "Answered binds and unbinds last, and all nodes export the same definitions.",
 	"forgotten": "A member keeps its term, its vote and its part of a stream, or knows of the loss.",
@@ -32,6 +33,7 @@ var rules = map[string]string{
 	"rejoin":    "A node that has not forked has no routes of its own.",
 	"upgrade":   "A cluster keeps its behaviour until upgrade finish, which succeeds if it is repeated, and lasts.",
 	"rerouted":  "An exchange keeps its unroutable messages, and a restore routes them again.",
+	"managed":   "Owners and altered arguments last, also through a backup, a switchover and a rejoin.",
 	"leak":      "Consumers, goroutines and memory go with their clients and virtual hosts.",
 	"process":   "Nodes stop and start without an error.",
 	"crash":     "No node panics, breaks an invariant, logs an internal error, or stops fake time.",

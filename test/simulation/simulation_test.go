@@ -43,7 +43,7 @@ func init() {
 }
 
 // counted are the parts whose seeds the summary of a series counts.
-var counted = slices.Concat(commands, recoveries, endings, habits, laggingCuts, parts{broadcast, undone, backUp, finishUpgrade})
+var counted = slices.Concat(commands, recoveries, endings, habits, laggingCuts, parts{broadcast, undone, topologyFiles, backUp, finishUpgrade})
 
 var fixedSeeds = []uint64{1, 2, 3, 4}
 

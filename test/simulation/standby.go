@@ -58,7 +58,7 @@ var (
 	// compare the stated instant with the clients' clock.
 	unpaired = slices.Concat(placements, sicknesses, secondProcesses, parts{clockJump})
 	// unforked are left out with a promotion, because their rules know only one primary.
-	unforked = slices.Concat(temporaries, parts{wills, redrive, pauseQueues})
+	unforked = slices.Concat(temporaries, parts{wills, redrive, pauseQueues, topologyFiles})
 )
 
 // standbyScenario adds a standby to the ordinary scenario of a seed.

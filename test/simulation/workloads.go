@@ -43,7 +43,7 @@ const (
 
 var (
 	temporaries   = parts{exclusiveQueues, autoDeleteQueues, expiringQueues}
-	workloadParts = append(parts{retainedMessages, wills, redrive, undone, broadcast}, temporaries...)
+	workloadParts = append(parts{retainedMessages, wills, redrive, undone, broadcast, topologyFiles}, temporaries...)
 )
 
 // lastingEvents returns the workloads and short logs in focus, or random ones if nothing is.
@@ -66,7 +66,7 @@ func (w *world) addWorkloads(d definitions) {
 		retainedMessages: w.retainedTopics, wills: w.mortalDevices, redrive: w.redrivenJobs, undone: w.undoneMistakes,
 		tokenRing: w.circlingTokens, storedOffsets: w.offsetKeeper, keepsakes: w.keptMessages, lastWords: w.lastMessages,
 		broadcast: w.broadcastBodies, lagProbes: w.probedLags, tenants: w.changingTenants, definitionsFile: w.overruledFile,
-		keptStrays: w.reroutedStrays,
+		keptStrays: w.reroutedStrays, topologyFiles: w.deployedFiles,
 	}
 	for _, p := range append(parts{tokenRing, storedOffsets, keepsakes, lastWords, lagProbes, tenants, definitionsFile, keptStrays}, workloadParts...) {
 		if w.plans(p) || (p == lagProbes && w.plans(laggingCuts...)) || (p == keptStrays && w.plansStrays()) {

@@ -33,6 +33,7 @@ type world struct {
 	loaded    time.Duration // when all clients had started
 	file      string        // with the definitions that all nodes load, or empty
 	lag       *lagProbe     // nil without a fault that needs it
+	deployer  *deployer     // nil without topologyFiles
 	// beforePowerCut is nil without lastWords.
 	beforePowerCut func(*testcluster.Node)
 
