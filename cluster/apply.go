@@ -96,6 +96,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		case *meta.Parameter:
 			b.quotas.follow(new, e)
 			b.undo.guards.follow(new, e)
+			if e.Hidden() {
+				b.watchPrunes(new)
+			}
 		case *meta.ReplicaGroup:
 			groups = true
 		case *meta.Node:
@@ -227,6 +230,7 @@ func (b *Broker) rebuild(s *meta.State) {
 	b.usage.rebuild(s)
 	b.quotas.rebuild(s)
 	b.undo.guards.watch(s)
+	b.watchPrunes(s)
 	b.routes.rebuild(s)
 	b.routes.publish()
 	b.events.RoutesChanged()

@@ -164,7 +164,10 @@ type Broker struct {
 	core
 
 	// Each of these parts owns its state and its operations.
-	admin   Admin
+	admin Admin
+
+	sweepingPrunes atomic.Bool // see watchPrunes
+
 	authors Authors
 	records Records
 	undo    Undo

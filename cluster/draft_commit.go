@@ -36,7 +36,12 @@ var ErrInDoubt = errors.New("it is not known whether the change was made")
 
 // Stepwise returns why Commit cannot make the draft as one change, or "". Call it when the draft is
 // complete.
-func (d *Draft) Stepwise() string {
+func (d *Draft) Stepwise(o CommitOptions) string {
+	if o.OnlyIdle && len(d.Redirected()) > 0 {
+		if first, _, err := d.unbinding(); err == nil { // Commit reports an error
+			return first.Stepwise(o)
+		}
+	}
 	switch {
 	case len(d.commands) <= 1:
 		return ""
@@ -133,7 +138,7 @@ func (d *Draft) Commit(ctx context.Context, o CommitOptions) (partial bool, err 
 	if err := d.declareGroups(ctx); err != nil {
 		return false, classify(err)
 	}
-	if d.Stepwise() != "" {
+	if d.Stepwise(o) != "" {
 		return d.commitSteps(ctx, o)
 	}
 	effect := &d.effect
@@ -296,6 +301,9 @@ func (d *Draft) audit(ctx context.Context, part []drafted, held doomed, outcome 
 	rs, user := &d.broker.records, membership.ActorOf(ctx)
 	for some := range slices.Chunk(part, auditAtOnce) {
 		_ = forEach(some, func(c drafted) error { // some entries wait for the disk, and share its syncs
+			if p, ok := c.changes[0].Entity().(*meta.Parameter); ok && p.Hidden() {
+				return nil
+			}
 			s := d.base
 			if c.changes[0].Created() {
 				s = d.State() // it has the ends of a new binding

@@ -52,6 +52,11 @@ func (e *BusyError) Error() string {
 	return strings.Join(parts, "; ")
 }
 
+// InDoubt reports whether one of the queues does not answer.
+func (e *BusyError) InDoubt() bool {
+	return slices.ContainsFunc(e.Queues, func(q BusyQueue) bool { return q.Unknown })
+}
+
 // Unwrap returns queue.ErrInUse.
 func (e *BusyError) Unwrap() error { return queue.ErrInUse }
 

@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -13,7 +15,8 @@ import (
 // A deleted queue confirms and drops what is still on its way to it. That is right if the message has no
 // route afterwards either. But if the same draft sends such messages elsewhere, both topologies would
 // have kept it. With CommitOptions.OnlyIdle, the change therefore only unbinds such a queue, which is
-// deleted once the messages under way have arrived, and if there were none.
+// deleted once the messages under way have arrived, and if there were none. A meta.PruneNote lets the
+// leader of the metadata do that if the caller does not.
 
 // arrivalTime is how long Commit waits for them, after all nodes have the new routes.
 const arrivalTime = 500 * time.Millisecond
@@ -88,9 +91,39 @@ func (d *Draft) fedByRerouted() map[resource]bool {
 	return fed
 }
 
+// LostFallbacks returns the exchanges that the draft deletes, although a queue or an exchange that stays
+// sends its dead letters or its unroutable messages there. Each comes with the description of one sender.
+func (d *Draft) LostFallbacks() map[*meta.Exchange]string {
+	vhosts := map[string]bool{}
+	for _, c := range d.commands {
+		if deletion, ok := c.command.(meta.DeleteExchange); ok {
+			vhosts[deletion.VHost] = true
+		}
+	}
+	routes, s, lost := &routeHeights{d: d}, d.State(), map[*meta.Exchange]string{}
+	look := func(sender resource) {
+		next, ok := routes.fallback(s, sender)
+		if !ok || next.kind != kindExchange || s.Exchange(next.vhost, next.name) != nil {
+			return
+		}
+		if x := d.base.Exchange(next.vhost, next.name); x != nil {
+			lost[x] = sender.String()
+		}
+	}
+	for vhost := range vhosts {
+		for q := range s.QueuesIn(vhost) {
+			look(resource{kindQueue, q.Name, vhost})
+		}
+		for x := range s.ExchangesIn(vhost) {
+			look(resource{kindExchange, x.Name, vhost})
+		}
+	}
+	return lost
+}
+
 // commitRedirecting is Commit for a draft with Redirected queues.
 func (d *Draft) commitRedirecting(ctx context.Context, o CommitOptions) (partial bool, err error) {
-	first, later, err := d.withoutRedirected()
+	first, note, err := d.unbinding()
 	if err != nil {
 		return false, err
 	}
@@ -100,16 +133,11 @@ func (d *Draft) commitRedirecting(ctx context.Context, o CommitOptions) (partial
 	if !tasks.Sleep(ctx, arrivalTime) {
 		return true, context.Cause(ctx)
 	}
-	for _, part := range fitting(later) {
-		if err := d.commitPart(ctx, part, nil, o); err != nil {
-			return true, err
-		}
-	}
-	return false, nil
+	return true, d.broker.finishPrune(ctx, note)
 }
 
-// withoutRedirected returns a draft that only unbinds the Redirected queues, and their deletions.
-func (d *Draft) withoutRedirected() (first *Draft, later []drafted, err error) {
+// unbinding returns a draft that only unbinds the Redirected queues, and stores a note of them.
+func (d *Draft) unbinding() (first *Draft, note meta.PruneNote, err error) {
 	first = d.broker.NewDraft(d.base, nil)
 	add := func(c meta.Command) {
 		if err == nil {
@@ -122,6 +150,7 @@ func (d *Draft) withoutRedirected() (first *Draft, later []drafted, err error) {
 	redirected := map[uint64]bool{}
 	for _, q := range d.Redirected() {
 		redirected[q.ID] = true
+		note = append(note, q.ID)
 	}
 	for _, c := range d.commands {
 		deletion, _ := c.command.(meta.DeleteQueue)
@@ -135,7 +164,80 @@ func (d *Draft) withoutRedirected() (first *Draft, later []drafted, err error) {
 		for _, b := range slices.Collect(first.State().BindingsTo(deletion.VHost, meta.ToQueue, deletion.Name)) {
 			add(meta.Unbind{Binding: *b})
 		}
-		later = append(later, c)
 	}
-	return first, later, err
+	add(note.Put())
+	return first, note, err
+}
+
+// finishPrune deletes a note and its queues. Those that have been bound again stay, and so do those that
+// are in use, for which it returns a *BusyError. If one does not answer, everything stays.
+func (b *Broker) finishPrune(ctx context.Context, note meta.PruneNote) error {
+	s := b.State()
+	var unbound []*meta.Queue
+	for _, id := range note {
+		if q := s.QueueByID(id); q != nil && !isBound(s, q) {
+			unbound = append(unbound, q)
+		}
+	}
+	d, stays := b.NewDraft(s, nil), map[uint64]bool{}
+	inUse := d.checkIdle(unbound)
+	if busy, ok := errors.AsType[*BusyError](inUse); ok {
+		if busy.InDoubt() {
+			return busy
+		}
+		for _, q := range busy.Queues {
+			stays[q.ID] = true
+		}
+	}
+	for _, q := range unbound {
+		if stays[q.ID] {
+			continue
+		}
+		if err := d.DeleteQueue(ctx, q.VHost, q.Name); err != nil {
+			return err
+		}
+	}
+	_, _ = d.add(note.Delete()) // it is gone if somebody else was faster
+	_, err := d.Commit(ctx, CommitOptions{OnlyIdle: true})
+	return cmp.Or(err, inUse)
+}
+
+func isBound(s *meta.State, q *meta.Queue) bool {
+	for range s.BindingsTo(q.VHost, meta.ToQueue, q.Name) {
+		return true
+	}
+	return false
+}
+
+// pruneSweepInterval leaves a note to the caller of its prune first.
+const pruneSweepInterval = 3 * time.Second
+
+// watchPrunes starts sweepPrunes if s has a note.
+func (b *Broker) watchPrunes(s *meta.State) {
+	if len(s.PruneNotes()) > 0 && b.sweepingPrunes.CompareAndSwap(false, true) {
+		b.tasks.Spawn(b.sweepPrunes)
+	}
+}
+
+// sweepPrunes runs until no note is left. It finishes those that have been there for an interval.
+func (b *Broker) sweepPrunes() {
+	ctx := b.tasks.Staying()
+	for notes := b.applying.Load().PruneNotes(); len(notes) > 0; notes = b.applying.Load().PruneNotes() {
+		if !tasks.Sleep(ctx, pruneSweepInterval) {
+			return
+		}
+		if !b.serves() || !b.cluster.Meta().IsLeader() {
+			continue
+		}
+		for _, note := range b.State().PruneNotes() {
+			if !slices.ContainsFunc(notes, func(old meta.PruneNote) bool { return slices.Equal(old, note) }) {
+				continue
+			}
+			if busy, ok := errors.AsType[*BusyError](b.finishPrune(ctx, note)); ok && !busy.InDoubt() {
+				b.log.Warn("a prune has left queues that are in use", "queues", busy.Error())
+			}
+		}
+	}
+	b.sweepingPrunes.Store(false)
+	b.watchPrunes(b.applying.Load()) // one may have come in between
 }

@@ -122,6 +122,9 @@ func (d *Draft) rankOf(c drafted, heights *routeHeights) rank {
 	case meta.Bind:
 		return rank{phase: addRoutes, order: heights.ofBinding(&command.Binding), level: 1}
 	case meta.PutParameter:
+		if command.Parameter.Hidden() {
+			return rank{phase: dropRights} // the note of a prune follows its unbinding
+		}
 		if d.broker.authors.Authored(command.Parameter.Component) {
 			if !command.Parameter.Enabled() {
 				return rank{phase: addLinks, order: 1} // it may replace one that a later check has refused

@@ -132,7 +132,7 @@ func (e *execution) attempt(ctx context.Context) (*application, error) {
 		return a, err
 	}
 	partial, err := a.commit(ctx)
-	e.partial = e.partial || partial
+	e.partial = e.partial || (partial && err != nil)
 	if errors.Is(err, cluster.ErrInDoubt) {
 		e.inDoubt = a
 	}
@@ -164,8 +164,10 @@ func (e *execution) mayRepeat(err error) bool {
 
 // explain adds to an error what has become of the cluster.
 func (e *execution) explain(err error) error {
-	_, busy := errors.AsType[*cluster.BusyError](err)
-	if busy {
+	inUse, busy := errors.AsType[*cluster.BusyError](err)
+	if busy && inUse.InDoubt() {
+		err = fmt.Errorf("the prune may delete what is in use: %w. Apply again once all queues answer", err)
+	} else if busy {
 		err = fmt.Errorf("the prune would delete what is in use: %w. Empty it first, or force the prune", err)
 	}
 	switch {
@@ -231,12 +233,15 @@ func (a *application) review() error {
 }
 
 func (a *application) commit(ctx context.Context) (partial bool, err error) {
-	o := cluster.CommitOptions{Strict: a.strict(), OnlyIdle: a.onlyIdle()}
 	err = a.b.Undo().Guards().Around(ctx, func(ctx context.Context) (err error) {
-		partial, err = a.draft.Commit(ctx, o)
+		partial, err = a.draft.Commit(ctx, a.commitOptions())
 		return err
 	}, a.report.Plan.settingsChanges(a.before, a.o.Prune)...)
 	return partial, err
+}
+
+func (a *application) commitOptions() cluster.CommitOptions {
+	return cluster.CommitOptions{Strict: a.strict(), OnlyIdle: a.onlyIdle()}
 }
 
 // strict reports whether the commit fails if a client declares one of the new objects first. Otherwise

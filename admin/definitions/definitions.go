@@ -17,6 +17,8 @@ type Definitions struct {
 
 	items  map[Kind][]item
 	routes []route // see CheckRoutes
+	// stray are the unknown fields at the top. Each may be a misspelt section.
+	stray []*Problem
 	// refused lists the invalid items that were left out.
 	refused []refused
 	// sections are the kinds present in the file, even if empty. Only these are pruned.
@@ -193,6 +195,7 @@ func (d *Definitions) appendSection(b []byte, k Kind) []byte {
 // merge adds the definitions of another file. What both define must be the same.
 func (d *Definitions) merge(other *Definitions) {
 	d.routes = append(d.routes, other.routes...)
+	d.stray = append(d.stray, other.stray...)
 	for k, items := range other.items {
 		d.items[k] = append(d.items[k], items...)
 	}

@@ -38,6 +38,9 @@ func Diff(s *meta.State, d *Definitions) (Plan, error) {
 	if d.terms.AddOnly {
 		return plan, nil
 	}
+	if d.terms.Owner != "" && len(d.stray) > 0 {
+		return nil, Errors(d.stray[:min(len(d.stray), maxProblems)])
+	}
 	return append(plan, deletions(s, d, c)...), nil
 }
 

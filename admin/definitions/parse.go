@@ -155,6 +155,10 @@ func (p *parser) topField(name string, at int, v value) {
 		p.own.members = append(p.own.members, member{name: name, at: at, value: v})
 	case !slices.Contains(ignored, name) && !strings.HasPrefix(name, extensionPrefix):
 		p.unknownField(&member{name: name, at: at}, "", "no field of definitions", topFields)
+		if len(p.d.stray) == 0 {
+			p.d.stray = append(p.d.stray, &Problem{Position: place{p.src, at}.position(), Field: name,
+				Text: "no field of definitions; if it is a misspelt section, an owner's prune would delete all of that. Correct or remove it"})
+		}
 	}
 }
 

@@ -94,6 +94,21 @@ func (a *application) checkCascade(step *Step, changes []meta.Change, wrong *pro
 	}
 }
 
+// checkFallbacks refuses the deletion of a dead-letter or alternate exchange that is still needed.
+func (a *application) checkFallbacks(plan Plan, wrong *problems) {
+	lost := a.draft.LostFallbacks()
+	for i := range plan {
+		step := &plan[i]
+		if step.Action != Delete || step.Kind != Exchanges {
+			continue
+		}
+		if sender, ok := lost[a.before.Exchange(step.VHost, step.Name)]; ok {
+			wrong.add(&Problem{Field: string(Exchanges), Value: quote(step.Name),
+				Text: "would be deleted, but " + sender + " passes messages on to it; keep it in the file, or force the prune"})
+		}
+	}
+}
+
 // isTopology reports whether e is a queue or an exchange that somebody has declared to stay.
 func isTopology(s *meta.State, e meta.Entity) bool {
 	switch e := e.(type) {

@@ -54,11 +54,14 @@ func (a *application) stage(ctx context.Context, plan Plan) error {
 		}
 		a.report.count(step)
 	}
+	if a.onlyIdle() && !a.o.Compare {
+		a.checkFallbacks(plan, &wrong)
+	}
 	if err := a.checkLinkRoutes(ctx); err != nil {
 		return err
 	}
 	a.report.Fingerprint = a.fingerprint()
-	a.report.Stepwise, a.report.EndsDowngrade = a.draft.Stepwise(), a.draft.EndsDowngrade()
+	a.report.Stepwise, a.report.EndsDowngrade = a.draft.Stepwise(a.commitOptions()), a.draft.EndsDowngrade()
 	return wrong.err()
 }
 

@@ -35,6 +35,9 @@ func (d *Definitions) Under(t Terms) *Definitions {
 
 const ownerChange = "owner"
 
+// HandOver ends the reason for a conflict of owners.
+const HandOver = "who can hand it over with " + ownerField
+
 // onlyOwner reports whether the step changes nothing but who manages its object.
 func (s *Step) onlyOwner() bool {
 	return s.Action == Update && len(s.Changes) == 1 && s.Changes[0].Field == ownerChange
@@ -62,7 +65,7 @@ func (d *Definitions) assign(step *Step) {
 	switch {
 	case step.Action == Unchanged && (present == wanted || shared):
 	case foreign:
-		step.Action, step.Why = Conflict, "it belongs to "+quote(present)
+		step.Action, step.Why = Conflict, "it belongs to "+quote(present)+", "+HandOver
 	case present != wanted && !shared && step.Action != Conflict:
 		step.Action, step.owner = Update, wanted
 		step.Changes = append(step.Changes, FieldChange{Field: ownerChange, From: quoted(present), To: quoted(wanted)})
@@ -97,7 +100,7 @@ func alter(s *meta.State, step *Step) {
 	}
 	altered := itemOf(after.State().Namesake(entityOf(step.item)))
 	if compare(s, altered, step.item).Action != Unchanged { // or no later diff would pass
-		step.Why = "these arguments cannot change in place"
+		step.Why = "the type differs, and only a conversion changes that; name the present one in the file, or none"
 		return
 	}
 	step.Action, step.altered = Update, entityOf(altered)

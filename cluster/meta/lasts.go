@@ -135,7 +135,7 @@ func (p *Parameter) class() Class {
 	switch {
 	case p.VHost != "":
 		return ClassRule
-	case p.isPairNote():
+	case p.isPairNote(), p.isPruneNote():
 		return ClassLocal
 	case p.Component == undoGuardComponent:
 		return ClassUndoGuard

@@ -23,7 +23,7 @@ func (p *Parameter) isPairNote() bool {
 }
 
 // Hidden reports whether p is a note of the broker, which listings and events leave out.
-func (p *Parameter) Hidden() bool { return p.isPairNote() || p.UndoGuard() != nil }
+func (p *Parameter) Hidden() bool { return p.isPairNote() || p.isPruneNote() || p.UndoGuard() != nil }
 
 // Put returns the command that stores v.
 func (t PairNotes[T]) Put(name string, v T) Command {

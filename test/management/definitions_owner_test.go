@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func byOwner(name string) *applyRequest { return &applyRequest{Owner: name, Prune: true} }
@@ -119,6 +120,39 @@ func TestOwnerPrunesNoMessageOnItsWay(t *testing.T) {
 		if pruned == 0 {
 			t.Error("no queue was pruned")
 		}
+	})
+}
+
+func TestClusterFinishesAnInterruptedPrune(t *testing.T) {
+	applies(t, 3, func(t *testing.T, a applying) {
+		const quorum = ` {"x-queue-type":"quorum"}`
+		a.apply(byOwner("shop"), "queue idle"+quorum, "queue reached"+quorum, "bind amq.fanout idle", "bind amq.fanout reached")
+		var interrupted sync.WaitGroup
+		interrupted.Go(func() { _, _ = a.try(byOwner("shop"), "queue new"+quorum, "bind amq.fanout new") })
+		survivor := a.Nodes[1].Broker()
+		for survivor.State().Queue("/", "new") == nil {
+			time.Sleep(time.Millisecond)
+		}
+		a.fill("reached", 1)
+		a.Nodes[0].Kill()
+		interrupted.Wait()
+		testwait.Within(t, time.Minute, "the end of the prune", func() bool { return len(survivor.State().PruneNotes()) == 0 })
+		if s := survivor.State(); s.Queue("/", "idle") != nil || s.Queue("/", "reached") == nil || s.NumBindings() != 1 {
+			t.Errorf("%d queues and %d bindings are left, want reached and new", s.NumQueues(), s.NumBindings())
+		}
+	})
+}
+
+func TestOwnerPrunesNothingByMistake(t *testing.T) {
+	applies(t, 1, func(t *testing.T, a applying) {
+		a.apply(byOwner("shop"), "fanout dead", "fanout unrouted")
+		a.apply(byOwner("billing"), `queue bills {"x-dead-letter-exchange":"dead"}`, `direct in {"alternate-exchange":"unrouted"}`)
+		a.refuses(codes.InvalidArgument, "queue 'bills' in vhost '/' passes messages on", byOwner("shop"), "fanout unrouted")
+		a.refuses(codes.InvalidArgument, "exchange 'in' in vhost '/' passes messages on", byOwner("shop"), "fanout dead")
+		_, err := a.Nodes[0].Admin().ApplyDefinitions(t.Context(), &applyRequest{Owner: "billing", Prune: true, Vhost: "/",
+			Files: []*adminv1.DefinitionFile{{Name: "f.yaml", Content: []byte("exchanges: [{name: in, type: fanout}]\nqueus: [{name: bills}]")}}})
+		wantCode(t, err, codes.InvalidArgument, "queus")
+		a.apply(forcedBy("shop"))
 	})
 }
 

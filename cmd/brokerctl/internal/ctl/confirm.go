@@ -21,7 +21,17 @@ func (c *Call) confirm(format string, args ...any) error {
 		return Usagef("%s: give --yes to confirm (there is no terminal to ask on)", strings.ToLower(question[:1])+question[1:])
 	}
 	fmt.Fprintf(c.Cmd.ErrOrStderr(), "%s? [y/N] ", question)
-	line, _ := bufio.NewReader(c.Cmd.InOrStdin()).ReadString('\n') // no answer is a refusal
+	answer := make(chan string, 1)
+	go func() { // after an interrupt, it ends with the program
+		line, _ := bufio.NewReader(c.Cmd.InOrStdin()).ReadString('\n') // no answer is a refusal
+		answer <- line
+	}()
+	var line string
+	select {
+	case line = <-answer:
+	case <-c.Ctx.Done():
+		return c.Ctx.Err()
+	}
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":
 		return nil

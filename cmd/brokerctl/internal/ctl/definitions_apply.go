@@ -1,11 +1,16 @@
 package ctl
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/admin/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -70,7 +75,7 @@ const maxUnasked = 3
 
 // applyConfirmed applies the files. If they may delete something, it applies only the plan that it has seen.
 func (c *Call) applyConfirmed(name string, files []*adminv1.DefinitionFile) (*adminv1.DefinitionPlan, error) {
-	if c.Yes || c.Bool("dry-run") || (!c.Bool("prune") && !c.Bool("alter")) {
+	if c.Yes || c.Bool("dry-run") || (!c.Bool("prune") && !c.wholeOrNothing()) {
 		return c.applyDefinitions(name, files, "")
 	}
 	for attempt := 1; ; attempt++ {
@@ -89,10 +94,11 @@ func (c *Call) applyConfirmed(name string, files []*adminv1.DefinitionFile) (*ad
 	}
 }
 
-// confirmPlan asks before a plan deletes objects, or alters queues at the cost of messages.
+// confirmPlan asks before a plan deletes objects. With --owner or --alter, it also asks before a limit
+// discards messages.
 func (c *Call) confirmPlan(name string, plan *adminv1.DefinitionPlan) (asked bool, _ error) {
 	effects := plan.GetEffects()
-	discards := c.Bool("alter") && (effects.GetDiscarded() > 0 || effects.GetUncounted() > 0)
+	discards := c.wholeOrNothing() && (effects.GetDiscarded() > 0 || effects.GetUncounted() > 0)
 	if (plan.GetDeletes() == 0 && !discards) || (plan.GetConflicts() > 0 && c.wholeOrNothing()) {
 		return false, nil
 	}
@@ -113,7 +119,16 @@ func (c *Call) applyDefinitions(name string, files []*adminv1.DefinitionFile, fi
 	r, err := c.definitions().ApplyDefinitions(c.Long(), &adminv1.ApplyDefinitionsRequest{
 		Definitions: u.data, File: u.name, Files: u.files, Vhost: c.ChosenVHost(), Prune: c.Bool("prune"), DryRun: c.Bool("dry-run"),
 		Owner: c.Text("owner"), Alter: c.Bool("alter"), Force: c.Bool("force"), Fingerprint: fingerprint})
+	if code := status.Code(err); !c.Bool("dry-run") && (code == codes.Canceled || code == codes.DeadlineExceeded ||
+		(code == codes.Unavailable && socket.Unreached(status.Convert(err).Message()))) {
+		c.Warn("if the node has got the request, the change may have been made; applying again settles that")
+	}
 	return r.GetPlan(), u.explain(err)
+}
+
+// ofAnotherOwner reports whether a step is a conflict that no deletion or alteration should end.
+func ofAnotherOwner(s *adminv1.DefinitionStep) bool {
+	return s.GetAction() == adminv1.DefinitionAction_DEFINITION_ACTION_CONFLICT && strings.Contains(s.GetText(), definitions.HandOver)
 }
 
 // conflictsOf returns the error for a plan with conflicts, or nil.
@@ -123,6 +138,8 @@ func (c *Call) conflictsOf(plan *adminv1.DefinitionPlan, name string) error {
 		return nil
 	case c.wholeOrNothing():
 		return client.Problemf(client.ExitData, "%d objects are in conflict with %s, so nothing of it can be applied", n, name)
+	case slices.ContainsFunc(plan.GetSteps(), ofAnotherOwner):
+		return client.Problemf(client.ExitData, "%d objects are in conflict with %s: the plan says why", n, name)
 	default:
 		return client.Problemf(client.ExitData,
 			"%d objects are in conflict with %s: delete them first to recreate them from the file, or change their arguments with --alter", n, name)
