@@ -32,6 +32,9 @@ var arbitrary = regexp.MustCompile(`\.(id|cluster_id|ref|active_plugins|idle_sin
 // recent matches a reading of the clock. The times in commands.txt are older.
 var recent = regexp.MustCompile(`20[2-9]\d-?\d\d-?\d\dT[\d:.-]+Z`)
 
+// clusterID matches the end of an offered command. Each run has a cluster of its own.
+var clusterID = regexp.MustCompile(`--cluster-id [0-9a-f]{8}\b`)
+
 // facts returns the exit code, the place of each column, and all values.
 func (o outcome) facts(path, format string, shapeOnly bool) facts {
 	f := facts{path + " status": fmt.Sprint(o.code)}
@@ -106,6 +109,7 @@ func (f facts) noteOutput(path string, v any, shapeOnly bool) {
 		case measured.MatchString(path):
 			f[path] = fmt.Sprintf("%T", v)
 		case isText: // note would drop the zero of "07"
+			text = clusterID.ReplaceAllString(text, "--cluster-id ID")
 			f[path] = strconv.Quote(volatile.ReplaceAllString(recent.ReplaceAllString(text, "now"), "*"))
 		default:
 			f.note(path, v)
