@@ -76,13 +76,22 @@ func (c *three) startClone(i int) *testcluster.Node {
 	return clone
 }
 
+// startSoon fails if the nodes get in only once their clones have given up, which takes a minute.
+func (c *three) startSoon(nodes ...*testcluster.Node) {
+	c.t.Helper()
+	began := time.Now()
+	if err := c.StartAll(nodes...); err != nil || time.Since(began) > 20*time.Second {
+		c.t.Fatalf("the start has taken %v: %v", time.Since(began), err)
+	}
+}
+
 func (c *three) testMemberPassesClone(t *testing.T) {
 	c.channel(t, 2).declare("jobs", nil)
 	c.channel(t, 0).send("", "jobs", nil, "a hat")
 	c.stop(2)
 	clone := c.startClone(2)
 	time.Sleep(10 * time.Second)
-	c.start(2)
+	c.startSoon(c.Nodes[2])
 	c.expect(2, "jobs", "a hat")
 	c.agree()
 	testwait.Until(t, "a finding", func() bool { return finds(t, c.Nodes[0], "second_processes", clone.Host()) })
@@ -104,7 +113,7 @@ func (c *three) testMembersPassClones(t *testing.T) {
 	if slices.ContainsFunc(clones, (*testcluster.Node).Running) {
 		t.Error("a clone serves")
 	}
-	c.startBoth(1, 2)
+	c.startSoon(c.Nodes[1], c.Nodes[2])
 	testwait.Until(t, "the first member", first.Running)
 	c.expect(0, "jobs", "a hat")
 	c.agree()
