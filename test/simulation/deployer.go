@@ -265,7 +265,8 @@ func (d *deployer) attempt(t *topology, n *testcluster.Node) error {
 	if d.Hidden[d.vhost] == topologyFiles && t.number > 0 {
 		request = d.applyInParts(t, n, request)
 	}
-	err = d.Record(contract.Incident{Name: "apply", Nodes: []string{n.Name}, Detail: t.own(markPrefix)}, func() error { return failure(d.apply(n, request)) })
+	err = d.Record(contract.Incident{Name: "apply", Nodes: []string{n.Name}, Detail: fmt.Sprint(t.own(markPrefix), " ", t.limits)},
+		func() error { return failure(d.apply(n, request)) })
 	if err == nil {
 		d.Locked(func() { t.To = d.Now() })
 	} else if t.Stepwise {
