@@ -24,6 +24,7 @@ type deadLetters struct {
 	routes    any      // the routes under which the first of unrouted matched no queue
 	rerouting backoff
 	outdated  bool          // see Router.Outdated
+	closing   bool          // during lastCall
 	updated   func()        // its argument, which is allocated once
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
 	pause     *time.Timer   // ends Queue.PauseTransit; nil outside of it
@@ -156,7 +157,18 @@ func (dl *deadLetters) mayRoute() bool {
 	if dl.routing >= maxRouting || !dl.q.may(deadLetter) {
 		return false
 	}
-	return !dl.q.set.DeadLetters || dl.routesCurrent()
+	return !dl.q.set.DeadLetters || dl.closing || dl.routesCurrent()
+}
+
+// lastCall routes the dead letters that wait for current routes, before the queue loses its dead-letter
+// exchange. The routes that go with the present settings are the last ones that can take them.
+func (dl *deadLetters) lastCall() {
+	if len(dl.drops) == 0 || !dl.q.set.DeadLetters || dl.q.life.ended() {
+		return
+	}
+	dl.closing = true
+	dl.serveDrops()
+	dl.closing = false
 }
 
 // routesCurrent reports whether the Router would find all targets now.

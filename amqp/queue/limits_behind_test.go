@@ -105,3 +105,15 @@ func TestExpiredMessagesMakeRoomWhileTheNodeIsBehind(t *testing.T) {
 	equal(t, "expired", b.letters[deadletter.Expired], span(11, 21))
 	equal(t, "dropped", b.letters[deadletter.MaxLen], span(1, 3))
 }
+
+// The change that the node has missed may end the limit together with its route.
+func TestWaitingLettersLeaveBeforeTheirExchange(t *testing.T) {
+	t.Parallel()
+	b := newBehindQueue(3, NewMemory(0, 0))
+	defer b.StepDown()
+	publish(b.Queue, 1, 11, 10, true)
+	b.await(t, 3)
+	routed := make(chan int, 1)
+	b.Reconfigure(NoSettings, func() { routed <- b.routed() })
+	equal(t, "letters that have taken the former route", <-routed, 7)
+}

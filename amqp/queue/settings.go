@@ -92,6 +92,9 @@ func (q *Queue) Configure(s Settings) { q.Reconfigure(s, func() {}) }
 // All dead letters of the former settings have been passed on by then, and none of the new ones.
 func (q *Queue) Reconfigure(s Settings, switching func()) {
 	q.post(&item{fn: func() {
+		if !s.DeadLetters {
+			q.deadLetters.lastCall()
+		}
 		switching()
 		if q.life.ended() {
 			return
