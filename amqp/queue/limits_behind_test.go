@@ -115,5 +115,7 @@ func TestWaitingLettersLeaveBeforeTheirExchange(t *testing.T) {
 	b.await(t, 3)
 	routed := make(chan int, 1)
 	b.Reconfigure(NoSettings, func() { routed <- b.routed() })
-	equal(t, "letters that have taken the former route", <-routed, 7)
+	if n := <-routed; n != 7 {
+		t.Errorf("%d letters have taken the former route, want 7", n)
+	}
 }
