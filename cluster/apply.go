@@ -87,9 +87,6 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			} else {
 				b.applyQueue(e, c.Deleted())
 			}
-			if c.Created() && !e.Hidden() && e.Type != meta.TypeStore {
-				b.leaders.StartReplicated(e)
-			}
 			if b.followSettings(new, c); e.Hidden() {
 				continue // it has no routes and counts for no limit
 			}
@@ -147,10 +144,31 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		b.cluster.Follow(new)
 		b.reviewPolicies(new)
 	}
+	b.startBound(new, changes)
 	b.routes.publish()
 	b.events.StateChanged(old, new, changes)
 	b.leaders.Review(new)
 	return ending
+}
+
+// startBound starts the replicated queues that changes bind. A draft can bind a queue that nobody has used.
+func (b *Broker) startBound(s *meta.State, changes []meta.Change) {
+	var started map[uint64]bool
+	for _, c := range changes {
+		binding, ok := c.After.(*meta.Binding)
+		if !ok || binding.DestinationKind != meta.ToQueue {
+			continue
+		}
+		q := s.Queue(binding.VHost, binding.Destination)
+		if q == nil || q.Group == 0 || started[q.ID] || b.engines.get(q.ID) != nil {
+			continue
+		}
+		if started == nil {
+			started = map[uint64]bool{}
+		}
+		started[q.ID] = true
+		b.leaders.StartReplicated(q)
+	}
 }
 
 func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {

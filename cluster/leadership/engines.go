@@ -52,8 +52,8 @@ type source struct {
 	since     uint64               // metadata index of the move here, or 0
 }
 
-// StartReplicated starts the engine of a new queue in the background, if this node leads its group. A
-// publish from another node does not start it, and the queue may have its bindings at once.
+// StartReplicated starts the engine of q in the background, if this node leads its group. The declare of
+// a queue starts it too, by asking for the counts. A publish from another node does not.
 func (l *Leaders) StartReplicated(q *meta.Queue) {
 	if q.Group != 0 && l.replicas.Leader(q.Group) == l.cluster.NodeID() {
 		l.tasks.Spawn(func() { l.replicas.Led(q) }) // it waits until q has taken effect

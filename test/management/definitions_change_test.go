@@ -401,9 +401,10 @@ func TestNewQuorumQueueTakesMessagesAtOnce(t *testing.T) {
 		a.fill("first", 1)
 		q := *a.state().Queue("/", "first")
 		q.Name = "second"
-		_, err := a.Nodes[0].Broker().Cluster().Propose(t.Context(), meta.DeclareQueue{Queue: q})
+		bind := meta.Bind{Binding: meta.Binding{VHost: "/", Source: "amq.fanout", Destination: q.Name}}
+		_, err := a.Nodes[0].Broker().Cluster().Propose(t.Context(), meta.Transaction{Commands: []meta.Command{meta.DeclareQueue{Queue: q}, bind}})
 		must(t, err)
-		a.fill("second", 1)
+		a.publish(a.channel(), "amq.fanout", "")
 	})
 }
 
