@@ -16,7 +16,7 @@ var shared = map[string]bool{
 	"cluster.typeReview": true, "cluster.nameLocks": true,
 	"cluster/auth": false, "cluster/mqttsession": false, "cluster/policy": false, "cluster/routing": false, "amqp/block.Parse": false,
 	"cluster.Access.Close": true, "cluster.Broker.VHostUsage": true, "cluster.Broker.reviewed": true,
-	"cluster.Broker.balanced": true, "cluster.routes.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
+	"cluster.routes.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
 	"cluster/auth.throttle": true, "cluster/auth.passwords": true, "cluster/auth.refusalPace": true,
 	"cluster/auth.cache": true, "cluster/auth.askedGrants": true,
 	"cluster/auth.Watches": true, "cluster/auth.Watches.While": false,
