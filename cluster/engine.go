@@ -30,8 +30,8 @@ type engine struct {
 	mqtt   *mqttstore.Engine // set for a meta.MQTTStore
 	// settings are resolved from the queue's arguments and policies.
 	settings atomic.Pointer[policy.Settings]
-	// outgoing is set while new settings take effect; see reconfiguration.
-	outgoing atomic.Pointer[configuration]
+	// outgoing is not empty while new settings take effect; see reconfiguration.
+	outgoing outgoing
 	// policies are the names of the policy and the operator policy in force.
 	policies atomic.Pointer[[2]string]
 

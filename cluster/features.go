@@ -48,12 +48,27 @@ func (b *Broker) replayHistory(bind *meta.Binding) error {
 func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 	<-b.routed
 	set, routes := e.configuration(&b.routing)
+	b.sender.DeadLetter(b.letterSource(e, set, routes), l)
+}
+
+// deadLetterLate publishes dead letters that a queue still held when it lost its dead-letter exchange.
+// old is its last configuration with that exchange.
+func (b *Broker) deadLetterLate(e *engine, old *configuration, l *queue.DeadLetterBatch) {
+	<-b.routed
+	from := b.letterSource(e, old.settings, old.routes)
+	from.Late = true
+	from.AtLeastOnce = false // the queue no longer keeps what finds no target
+	b.sender.DeadLetter(from, l)
+}
+
+// letterSource describes e to the sender of dead letters.
+func (b *Broker) letterSource(e *engine, set *policy.Settings, routes *routing.Snapshot) republish.Source {
 	from := e.sourceUnder(set)
 	from.Routes = routes
 	if set.Undo {
 		from.MayRefuse = b.mayRefuse
 	}
-	b.sender.DeadLetter(from, l)
+	return from
 }
 
 // deadLetterSource returns the queue's current dead-letter settings.

@@ -135,7 +135,7 @@ func (r *routes) applyPolicies(s *meta.State, vhost string, matters touched) {
 
 // publish makes what was compiled so far the routing state of this node, and gives the engines the
 // settings that go with it.
-func (r *routes) publish() { r.broker.policies.pending.finish(&r.broker.routing, r.builder.Commit()) }
+func (r *routes) publish() { r.broker.policies.pending.finish(r.broker, r.builder.Commit()) }
 
 // note logs a change that could not be compiled, such as an exchange type from a newer release.
 func (r *routes) note(err error) {

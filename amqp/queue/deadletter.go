@@ -24,12 +24,14 @@ type deadLetters struct {
 	routes    any      // the routes under which the first of unrouted matched no queue
 	rerouting backoff
 	outdated  bool          // see Router.Outdated
-	closing   bool          // during lastCall
 	updated   func()        // its argument, which is allocated once
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
 	pause     *time.Timer   // ends Queue.PauseTransit; nil outside of it
 	transit   Transit
 	orphans   map[uint64]KeptReason // by offset, see orphan
+
+	// former routes what is left from before the dead-letter exchange was removed; see changeRoute.
+	former func(*DeadLetterBatch)
 
 	order    uint64       // of the latest death, see death.order
 	lastDead uint64       // its offset
@@ -157,18 +159,26 @@ func (dl *deadLetters) mayRoute() bool {
 	if dl.routing >= maxRouting || !dl.q.may(deadLetter) {
 		return false
 	}
-	return !dl.q.set.DeadLetters || dl.closing || dl.routesCurrent()
+	return !dl.q.set.DeadLetters || dl.routesCurrent()
 }
 
-// lastCall routes the dead letters that wait for current routes, before the queue loses its dead-letter
-// exchange. The routes that go with the present settings are the last ones that can take them.
-func (dl *deadLetters) lastCall() {
-	if len(dl.drops) == 0 || !dl.q.set.DeadLetters || dl.q.life.ended() {
-		return
+// changeRoute prepares for the settings s. If they end the dead-letter exchange, the dead letters that the
+// queue still holds are left to former. They may have to be loaded first, or wait for the end of a pause.
+func (dl *deadLetters) changeRoute(s *Settings, former func(*DeadLetterBatch)) {
+	switch {
+	case s.DeadLetters:
+		dl.former = nil
+	case dl.q.set.DeadLetters && dl.count > 0:
+		dl.former = former
 	}
-	dl.closing = true
-	dl.serveDrops()
-	dl.closing = false
+}
+
+// router returns the function that routes dead letters now, or nil if there is none.
+func (dl *deadLetters) router() func(*DeadLetterBatch) {
+	if dl.q.set.DeadLetters {
+		return dl.q.opts.Router.DeadLetter
+	}
+	return dl.former
 }
 
 // routesCurrent reports whether the Router would find all targets now.
@@ -341,7 +351,8 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	for _, r := range runs {
 		dl.sendOff(r)
 	}
-	if !q.set.DeadLetters || q.opts.Router.DeadLetter == nil { // the exchange was removed meanwhile
+	router := dl.router()
+	if router == nil { // the exchange was removed, and no former route was given
 		q.books.stranded(runs...)
 		for _, r := range runs {
 			dl.orphan(r, KeptReason(reason))
@@ -382,7 +393,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 			}
 		})
 	}
-	q.opts.Router.DeadLetter(l)
+	router(l)
 	done := early.Swap(true)
 	if done {
 		dl.routing -= size
@@ -568,6 +579,9 @@ func (dl *deadLetters) waive(b *memBlock, lo, hi uint32) {
 // tidy follows the end of some dead letters of b.
 func (dl *deadLetters) tidy(b *memBlock) {
 	q := dl.q
+	if dl.count == 0 {
+		dl.former = nil // it holds on to old routes
+	}
 	if b.deadLetteringN == 0 {
 		b.deadLettering, b.owed, b.taken, b.deaths = nil, nil, nil, b.deaths[:0]
 		if b.ackedN == b.count {

@@ -107,15 +107,26 @@ func TestExpiredMessagesMakeRoomWhileTheNodeIsBehind(t *testing.T) {
 }
 
 // The change that the node has missed may end the limit together with its route.
-func TestWaitingLettersLeaveBeforeTheirExchange(t *testing.T) {
+func TestWaitingLettersTakeTheirFormerRoute(t *testing.T) {
 	t.Parallel()
-	b := newBehindQueue(3, NewMemory(0, 0))
-	defer b.StepDown()
-	publish(b.Queue, 1, 11, 10, true)
-	b.await(t, 3)
-	routed := make(chan int, 1)
-	b.Reconfigure(NoSettings, func() { routed <- b.routed() })
-	if n := <-routed; n != 7 {
-		t.Errorf("%d letters have taken the former route, want 7", n)
+	for _, memory := range []*Memory{NewMemory(0, 0), tiny()} {
+		b := newBehindQueue(3, memory)
+		for id := uint64(1); id <= 20; id++ {
+			publish(b.Queue, id, id+1, 10000, true)
+			b.await(t, min(int(id), 3))
+		}
+		b.Reconfigure(NoSettings, b.opts.Router.DeadLetter, func() {})
+		b.Configure(NoSettings) // a later change leaves them their route
+		testwait.Until(t, "the letters go", func() bool {
+			b.log.flush(b.Queue)
+			return status(t, b.Queue).DeadLetters == 0 && b.routed() >= 17
+		})
+		equal(t, "dead letters", b.letters[deadletter.MaxLen], span(1, 18))
+		b.call(func() {
+			if b.deadLetters.former != nil {
+				t.Error("the queue keeps the former route after its last letter")
+			}
+		})
+		b.StepDown()
 	}
 }

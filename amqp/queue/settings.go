@@ -86,20 +86,19 @@ const (
 
 // Configure changes the settings without waiting. Queued messages keep their deadlines
 // (docs/behaviour.md 6.5). Lower limits take effect at once.
-func (q *Queue) Configure(s Settings) { q.Reconfigure(s, func() {}) }
+func (q *Queue) Configure(s Settings) { q.Reconfigure(s, nil, func() {}) }
 
 // Reconfigure is Configure that calls switching, which must not block, at the moment of the change.
-// All dead letters of the former settings have been passed on by then, and none of the new ones.
-func (q *Queue) Reconfigure(s Settings, switching func()) {
+// If s ends the dead-letter exchange, former replaces Router.DeadLetter for the dead letters that have
+// yet to be routed. If it is nil, they are dropped.
+func (q *Queue) Reconfigure(s Settings, former func(*DeadLetterBatch), switching func()) {
 	q.post(&item{fn: func() {
-		if !s.DeadLetters {
-			q.deadLetters.lastCall()
-		}
 		switching()
 		if q.life.ended() {
 			return
 		}
 		accepted := q.may(acceptLetters) // the first permission that a parked publication can gain
+		q.deadLetters.changeRoute(&s, former)
 		q.configure(s)
 		if !accepted && q.may(acceptLetters) {
 			q.unpark()

@@ -24,6 +24,8 @@ type Source struct {
 	MayRefuse func(id uint64) bool
 	// Routes are those that go with these settings. Nil means the current ones.
 	Routes *routing.Snapshot
+	// Late says that Routes may be old: their queues may have moved or been deleted since.
+	Late bool
 }
 
 // DeadLetterCounts returns how many messages were sent to dead-letter exchanges, by reason. all
@@ -96,6 +98,9 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 			continue
 		}
 		targets = present.targets(targets[:0], &d)
+		if from.Late {
+			targets = s.locate(from.VHost, targets)
+		}
 		waits := len(targets) == 0 || changed && len(former.targets(nil, &d)) == 0
 		if waits && l.KeepUnrouted(i, present) {
 			kept++
@@ -134,6 +139,20 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 		counts[l.Reason].Add(uint64(len(l.Records) - kept))
 	}
 	s.Send(out, l)
+}
+
+// locate replaces queues of earlier routes by their current counterparts, and leaves out deleted ones.
+func (s *Sender) locate(vhost string, queues []*routing.Queue) []*routing.Queue {
+	current, found := s.opts.Routes().VHost(vhost), queues[:0]
+	if current == nil {
+		return found
+	}
+	for _, q := range queues {
+		if there := current.Present(q); there != nil {
+			found = append(found, there)
+		}
+	}
+	return found
 }
 
 // routes is a dead-letter exchange in one routing snapshot. The zero value is a missing exchange.
