@@ -94,6 +94,8 @@ type scanner struct {
 	depth int
 	// deepest replaces maxNesting unless it is 0.
 	deepest int
+	// open has the members of the unfinished objects, so that each object is allocated once.
+	open []member
 
 	// Once values exceeds most, unless that is 0, the scanner keeps nothing of what it reads.
 	values, most int
@@ -231,13 +233,15 @@ func (s *scanner) value() (v value, err error) {
 	switch {
 	case c == '{':
 		v.kind = object
+		first := len(s.open)
 		err = s.object(func(name string, at int) error {
 			m, err := s.value()
 			if !s.full() {
-				v.members = append(v.members, member{name, at, m})
+				s.open = append(s.open, member{name, at, m})
 			}
 			return err
 		})
+		v.members, s.open = append(v.members, s.open[first:]...), s.open[:first]
 	case c == '[':
 		v.kind = array
 		err = s.list(func() error {

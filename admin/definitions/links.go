@@ -43,9 +43,9 @@ func (r restriction) write(w *objectWriter) {
 
 // CheckLinks returns the plan without the shovels and upstreams that the author of ctx cannot set,
 // and the reasons. See cluster.WithAuthor. Restricted ones always stay, because the plan may yet
-// create their authors; Apply stores those that it cannot enable disabled.
+// create their authors; Apply stores those that it cannot enable disabled. The result overwrites p.
 func (p Plan) CheckLinks(ctx context.Context, b *cluster.Broker) (valid Plan, wrong Errors) {
-	valid = make(Plan, 0, len(p))
+	valid = p[:0]
 	for _, step := range p {
 		if i, ok := step.item.(*parameter); ok && i.restriction == (restriction{}) && (step.Action == Create || step.Action == Update) {
 			checked := i.Parameter

@@ -242,7 +242,7 @@ func (p *parser) goOn(at int) error {
 
 // item reads an item of a section. partial says that it has too many values to be kept.
 func (p *parser) item(k Kind, index int, v *value, partial bool) {
-	f := &fields{p: p, v: v, section: k, index: index}
+	f := &fields{p: p, v: v, section: k, index: index, known: make([]string, 0, 8)}
 	if v.kind != object {
 		p.reject(v, f.path(), "want an object")
 		return
