@@ -17,7 +17,7 @@ type loggedHandshakes struct {
 }
 
 func (c loggedHandshakes) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := c.TransportCredentials.ServerHandshake(handshake.InTurns(raw))
+	conn, info, err := c.TransportCredentials.ServerHandshake(handshake.InTurns(raw, dialTimeout))
 	if err != nil {
 		c.log.Failed(raw.RemoteAddr().String(), err)
 	}

@@ -110,7 +110,7 @@ func Listen(ctx context.Context, o Options) (*Server, error) {
 	s.http.RegisterOnShutdown(s.limit.close)
 	s.served.Go(func() {
 		if o.TLS != nil {
-			_ = s.http.ServeTLS(handshake.Listener{Listener: l}, "", "")
+			_ = s.http.ServeTLS(handshake.Listener{Listener: l, Timeout: readTimeout}, "", "")
 		} else {
 			_ = s.http.Serve(l)
 		}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"runtime"
 	"sync/atomic"
+	"time"
 )
 
 // computing has an element for each turn in the process. Handshakes get a third of the processors,
@@ -67,19 +68,21 @@ func (t *Turn) End() {
 	}
 }
 
-// InTurns makes c a Waiter, for servers that run the handshake themselves.
-func InTurns(c net.Conn) net.Conn { return &conn{Conn: c} }
+// InTurns makes c a Waiter, for servers that run the handshake themselves. timeout is that of the
+// server for a handshake. It starts anew with the turn, because the wait is not the client's fault.
+func InTurns(c net.Conn, timeout time.Duration) net.Conn { return &conn{Conn: c, timeout: timeout} }
 
 type conn struct {
 	net.Conn
-	turn Turn
+	turn    Turn
+	timeout time.Duration
 }
 
 func (c *conn) AwaitTurn(ctx context.Context, l *Line) error {
 	if !c.turn.Take(l, ctx.Done()) {
 		return ctx.Err()
 	}
-	return nil
+	return c.SetDeadline(time.Now().Add(c.timeout))
 }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -98,7 +101,10 @@ func (c *conn) Close() error {
 }
 
 // Listener passes the connections of another one through InTurns.
-type Listener struct{ net.Listener }
+type Listener struct {
+	net.Listener
+	Timeout time.Duration
+}
 
 // Accept implements net.Listener.
 func (l Listener) Accept() (net.Conn, error) {
@@ -106,5 +112,5 @@ func (l Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return InTurns(c), nil
+	return InTurns(c, l.Timeout), nil
 }

@@ -1,10 +1,13 @@
 package handshake
 
 import (
+	"errors"
 	"net"
+	"os"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // inBubble runs f on fake time, with one processor for handshakes.
@@ -62,7 +65,7 @@ func TestSlowClientHoldsNoTurn(t *testing.T) {
 		inBubble(t, func(t *testing.T) {
 			server, client := net.Pipe()
 			defer client.Close()
-			line, slow := NewLine(), InTurns(server)
+			line, slow := NewLine(), InTurns(server, time.Minute)
 			if err := slow.(Waiter).AwaitTurn(t.Context(), line); err != nil {
 				t.Fatal(err)
 			}
@@ -75,4 +78,23 @@ func TestSlowClientHoldsNoTurn(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTimeoutStartsWithTheTurn(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const timeout = 5 * time.Second
+		server, client := net.Pipe()
+		defer client.Close()
+		line, late := NewLine(), InTurns(server, timeout)
+		var first Turn
+		first.Take(line, nil)
+		time.AfterFunc(2*timeout, first.End)
+		if err := errors.Join(late.SetDeadline(time.Now().Add(timeout)), late.(Waiter).AwaitTurn(t.Context(), line)); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if _, err := late.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != timeout {
+			t.Errorf("a silent client gets %v after %v, want a timeout after %v", err, time.Since(began), timeout)
+		}
+	})
 }
