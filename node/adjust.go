@@ -26,6 +26,9 @@ func (n *Node) Adjust(values map[string]string) error {
 	if err != nil {
 		return err
 	}
+	if n.totalMemory > 0 { // Adjusted knows nothing of memory.high
+		cfg = cfg.Resized(n.totalMemory)
+	}
 	for _, c := range config.Diff(old, cfg) {
 		n.log.Info("configuration changed", "key", c.Key, "old", c.Old, "new", c.New)
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
@@ -63,7 +64,7 @@ func (n *Node) followMemory() {
 	defer tick.Stop()
 	var last int64
 	for tasks.Await(tick.C(), n.stopWatch) {
-		total, err := config.CurrentMemory()
+		total, err := config.CurrentMemory(n.broker.Adopted(upgrade.MemoryHigh))
 		if err != nil || total == last {
 			continue
 		}
@@ -79,6 +80,7 @@ func (n *Node) followMemory() {
 func (n *Node) fitMemory(total int64) (limit int64) {
 	n.adjusting.Lock()
 	defer n.adjusting.Unlock()
+	n.totalMemory = total
 	old := n.live.Load()
 	cfg := old.Resized(total)
 	if cfg.Memory.Limit != old.Memory.Limit {

@@ -100,6 +100,8 @@ type Node struct {
 	keysLost bool
 	newStore bool // the start has found no file of the store
 
+	totalMemory int64 // the last argument of fitMemory, or 0; guarded by adjusting
+
 	excluded  atomic.Bool   // the node is no member of its cluster any more
 	adjusting tasks.Mutex   // held to change live or listeners
 	stopWatch chan struct{} // closed when the node is taken down

@@ -137,6 +137,9 @@ func (n *Node) keepBallast() {
 				n.log.Warn("the released space may return late", "error", err)
 			}
 		}
+		if !n.broker.Adopted(upgrade.DiskBallast) {
+			continue
+		}
 		size := n.volume.Ballast(n.hasJournal())
 		keep := min(max(n.diskLimit(), floor), floor+maxMoveMargin)
 		if b.Size() >= size || short(true, free-(size-b.Size())-keep, keep) {

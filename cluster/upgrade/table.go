@@ -70,6 +70,8 @@ const (
 	QuickRecovery
 	CutOffConsumers
 	SmallFiles
+	DiskBallast
+	MemoryHigh
 )
 
 // Row describes a Change.
@@ -231,6 +233,12 @@ var table = [...]Row{
 	SmallFiles: {Name: "small-files", Release: meta.Release07, Format: meta.FeatureSmallFiles,
 		NoObjects: "Only new files change, and publishers are blocked no earlier.",
 		Summary:   "The files of a new journal begin at 1 MiB instead of 64. On a volume below 1 GiB, the disk alarm leaves less space free, unless `store.min_free` asks for it."},
+	DiskBallast: {Name: "disk-ballast", Release: meta.Release08,
+		NoObjects: "A node takes the space only while that raises no alarm.",
+		Summary:   "Each node sets up to 64 MiB aside, so that queues drain after another program has filled the disk. The disk alarm comes that much sooner."},
+	MemoryHigh: {Name: "memory-high", Release: meta.Release08,
+		NoObjects: "It depends on the cgroup of each node.",
+		Summary:   "A `memory.limit` in percent also heeds `memory.high` of the cgroup, such as systemd's `MemoryHigh`. That can lower the limit within seconds."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

@@ -19,18 +19,20 @@ func TotalMemory() (int64, error) {
 	if err != nil {
 		limit = 0
 	}
-	high, _ := throttlingLimit(os.DirFS("/")) // 0 after an error
-	return memoryWithin(limit, high)
+	return memoryWithin(limit)
 }
 
 // CurrentMemory is TotalMemory for a running node. It fails if the cgroup cannot be read, so that a
-// passing lack of file descriptors does not lift the limit.
-func CurrentMemory() (int64, error) {
+// passing lack of file descriptors does not lift the limit. With heedHigh, memory.high is a limit too.
+func CurrentMemory(heedHigh bool) (int64, error) {
 	limit, err := memlimit.FromCgroup()
 	unlimited := errors.Is(err, memlimit.ErrNoLimit) || errors.Is(err, memlimit.ErrNoCgroup) ||
 		errors.Is(err, memlimit.ErrCgroupsNotSupported)
 	if err != nil && !unlimited {
 		return 0, err
+	}
+	if !heedHigh {
+		return memoryWithin(limit)
 	}
 	high, err := throttlingLimit(os.DirFS("/"))
 	if err != nil {
