@@ -14,14 +14,16 @@ import (
 // counts a message once for each queue. The rest waits in its connection's publishBuffer, as for a quota.
 //
 // Half of the node's share is kept for connections that have nothing in flight. Publishers whose queue
-// has no leader thus do not stop those of other queues.
+// has no leader thus do not stop those of other queues. A message that needs more than that half may
+// exceed the share, or it would wait for ever on a disk that has room for it. The node has only one
+// of those in flight.
 
 // racers is how many publishers may find room at the same moment without a claim.
 const racers = 16
 
 // diskRoom bounds a node's published bytes in flight by the free disk space. It is safe for concurrent use.
 type diskRoom struct {
-	share  func() int64                  // Options.DiskShare; may be nil
+	share  func() (share, room int64)    // Options.DiskShare; may be nil
 	flying atomic.Int64                  // what the flows count, and the claims
 	moved  atomic.Pointer[chan struct{}] // closed when there may be more room; nil unless something waits
 }
@@ -47,32 +49,39 @@ func blockDemand(to *routing.Queue, b *block.Block) demand {
 	return demandOf(to, b.Size(), b.Persistent > 0)
 }
 
-func (r *diskRoom) limit() int64 {
+func (r *diskRoom) limits() (share, room int64) {
 	if r.share == nil {
-		return 0
+		return 0, 0
 	}
 	return r.share()
 }
 
 // ample reports whether n bytes may go to their queues without a claim.
 func (r *diskRoom) ample(n int) bool {
-	limit := r.limit()
+	limit, _ := r.limits()
 	return limit == 0 || r.flying.Load()+racers*int64(n) <= limit/2
+}
+
+// hopeless reports whether d has to wait until the fullest disk has more room.
+func (r *diskRoom) hopeless(d demand) bool {
+	_, room := r.limits()
+	return d.replicated && room > 0 && d.bytes > room
 }
 
 // claim counts d as in flight, or returns what it has to wait for. The caller takes the bytes off
 // again once its flow has them. It must also try again from time to time.
 func (r *diskRoom) claim(d demand, from *flow) quota.Wait {
 	for moved := (<-chan struct{})(nil); ; moved = r.watch() {
-		limit := r.limit()
-		hopeless := d.bytes > limit
+		limit, room := r.limits()
 		// The store refuses by itself what it has no room for, and keeps the room for deletions.
-		if limit == 0 || d.bytes == 0 || (hopeless && !d.replicated) {
+		if limit == 0 || d.bytes == 0 || (d.bytes > limit && !d.replicated) {
 			r.flying.Add(d.bytes)
 			return quota.Wait{}
 		}
 		if !from.idle() {
 			limit /= 2
+		} else if d.bytes > limit/2 {
+			limit = min(limit/2+d.bytes, room)
 		}
 		for was := r.flying.Load(); was+d.bytes <= limit; was = r.flying.Load() {
 			if r.flying.CompareAndSwap(was, was+d.bytes) {
@@ -80,7 +89,7 @@ func (r *diskRoom) claim(d demand, from *flow) quota.Wait {
 			}
 		}
 		if moved != nil { // it was watched before this look, so no change is missed
-			return quota.Wait{Over: moved, Reason: lowOnDisk, Blocked: hopeless}
+			return quota.Wait{Over: moved, Reason: lowOnDisk, Blocked: r.hopeless(d)}
 		}
 	}
 }
@@ -136,6 +145,29 @@ func (h *publishBuffer) pass(k *parcel) quota.Wait {
 		k.blocks[0] = heldBlock{}
 	}
 	return quota.Wait{}
+}
+
+// sendInTurn sends a block of a directCall once the disks have room. The call is admitted, so its
+// other queues may have the message already. A wait without a known end thus sends the block too.
+func (h *publishBuffer) sendInTurn(b heldBlock) {
+	room, d := &h.c.srv.rations.disk, blockDemand(b.to, &b.Block)
+	for !h.once.exempt && h.once.ctx.Err() == nil {
+		w := room.claim(d, &h.c.flow)
+		if w.Over == nil {
+			h.send(b)
+			room.count(-d.bytes)
+			return
+		}
+		if w.Blocked {
+			break
+		}
+		select {
+		case <-w.Over:
+		case <-time.After(recheck):
+		case <-h.once.ctx.Done():
+		}
+	}
+	h.send(b)
 }
 
 // claimCommit waits until the disks have room for the whole transaction. release must follow its push.

@@ -14,7 +14,7 @@ import (
 func TestClaimsOfDiskRoom(t *testing.T) {
 	const limit = 1 << 20
 	r := &rations{budget: budget.New(1<<30, budget.Patience)}
-	r.disk.share = func() int64 { return limit }
+	r.disk.share = func() (_, _ int64) { return limit, limit }
 	stalled, fresh := &flow{rations: r}, &flow{rations: r}
 	stalled.add(limit / 2)
 
@@ -43,13 +43,29 @@ func TestClaimsOfDiskRoom(t *testing.T) {
 	}
 }
 
+func TestLargeMessageMayExceedTheShare(t *testing.T) {
+	const share = 1 << 20
+	for _, size := range []int64{share * 3 / 4, share + 1, 2 * share} {
+		r := &rations{budget: budget.New(1<<30, budget.Patience)}
+		r.disk.share = func() (_, _ int64) { return share, 5 * share }
+		busy, fresh := &flow{rations: r}, &flow{rations: r}
+		busy.add(share / 2)
+		if w := r.disk.claim(demand{size, true}, fresh); w.Over != nil {
+			t.Errorf("%d bytes wait although the disk has room: %+v", size, w)
+		}
+		if w := r.disk.claim(demand{size, true}, fresh); w.Over == nil || w.Blocked {
+			t.Errorf("a second message of %d bytes gets %+v, want it to wait for its turn", size, w)
+		}
+	}
+}
+
 // With room for one message at a time, all arrive in order, and no claim is left over.
 func TestMessagesTakeTurnsAtTheDisk(t *testing.T) {
 	const n, size = 40, 100 << 10
 	var asked atomic.Int64
-	s := startServer(t, Options{DiskShare: func() int64 {
+	s := startServer(t, Options{DiskShare: func() (_, _ int64) {
 		asked.Add(1)
-		return size * 3 / 2
+		return size * 3 / 2, size * 3 / 2
 	}})
 	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr + "/")
 	check(err)

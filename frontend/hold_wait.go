@@ -256,6 +256,11 @@ func (h *publishBuffer) admitOnce(k *parcel) error {
 		h.admitWill(k)
 		return nil
 	}
+	for _, b := range k.blocks {
+		if h.c.srv.rations.disk.hopeless(blockDemand(b.to, &b.Block)) {
+			return fmt.Errorf("%w: %s", ErrBlocked, lowOnDisk)
+		}
+	}
 	for {
 		w := h.client.Admit(h.c.Access.Quotas(), &k.Load, func() bool { return false })
 		if w.Blocked {

@@ -44,7 +44,7 @@ type Message struct {
 const maxLocalProperties = 128<<10 - wire.FrameOverhead - 12
 
 var (
-	// ErrBlocked is returned by Server.Publish during an alarm, at a quota or for a full queue.
+	// ErrBlocked is returned by Server.Publish during an alarm, at a quota, or for a full queue or disk.
 	ErrBlocked = errors.New("publishers are blocked")
 	// ErrRefusing is returned by Server.Local while the server accepts no connections.
 	ErrRefusing = errors.New("connections are refused")

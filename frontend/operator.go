@@ -135,7 +135,7 @@ func (h *publishBuffer) passOnce(k *parcel) {
 		return
 	}
 	for _, b := range k.blocks {
-		h.send(b)
+		h.sendInTurn(b)
 	}
 	k.batch.Done()
 }

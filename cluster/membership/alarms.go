@@ -64,12 +64,20 @@ func (c *Cluster) SetDiskRoom(bytes int64) {
 	n.reportAlarms()
 }
 
-// DiskShare returns how many published bytes this node may have in flight, so that those of all nodes
-// fit on the fullest disk; 0 for any number. It takes no lock.
-func (c *Cluster) DiskShare() int64 { return c.nodes.diskShare.Load() }
+// DiskShare returns the room of the fullest disk, and how many published bytes this node may have in
+// flight so that those of all nodes fit into it. Both are 0 for any number. It takes no lock.
+func (c *Cluster) DiskShare() (share, room int64) {
+	if d := c.nodes.diskShare.Load(); d != nil {
+		return d.share, d.room
+	}
+	return 0, 0
+}
+
+// diskShare holds the results of DiskShare.
+type diskShare struct{ share, room int64 }
 
 // shareOfRoom computes DiskShare. mu is held.
-func (n *nodes) shareOfRoom() int64 {
+func (n *nodes) shareOfRoom() *diskShare {
 	least, senders := n.room, int64(1)
 	for _, o := range n.others {
 		if o.up {
@@ -79,7 +87,7 @@ func (n *nodes) shareOfRoom() int64 {
 			least = o.room
 		}
 	}
-	return (least + senders - 1) / senders
+	return &diskShare{share: (least + senders - 1) / senders, room: least}
 }
 
 // sendAlarms sends this node's alarms to other nodes without waiting for them.

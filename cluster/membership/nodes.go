@@ -41,8 +41,8 @@ type nodes struct {
 	// telling serializes reports of alarms and reachability, so that the last one sent is the
 	// newest. It is locked before mu.
 	telling    sync.Mutex
-	tightDisks atomic.Pointer[[]string] // written under telling
-	diskShare  atomic.Int64             // written under telling; see DiskShare
+	tightDisks atomic.Pointer[[]string]  // written under telling
+	diskShare  atomic.Pointer[diskShare] // written under telling; see DiskShare
 }
 
 // other is another node of the cluster.
