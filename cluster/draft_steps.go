@@ -160,7 +160,7 @@ func (d *Draft) rankOf(c drafted, heights *routeHeights) rank {
 		}
 		return rank{phase: dropRoutes, order: -heights.of(resource{kindExchange, command.Name, command.VHost}), level: 1}
 	case meta.DeleteQueue:
-		return rank{phase: dropRoutes, order: -heights.of(resource{kindQueue, command.Name, command.VHost}), level: 1}
+		return d.rankOfDeletedQueue(c, heights.of(resource{kindQueue, command.Name, command.VHost}), heights)
 	case meta.ClearPermission, meta.ClearTopicPermission:
 		return rank{phase: dropRights}
 	case meta.DeleteUser:
@@ -169,6 +169,20 @@ func (d *Draft) rankOf(c drafted, heights *routeHeights) rank {
 		return rank{phase: dropVHosts}
 	}
 	return rank{phase: setLimits, order: setArguments}
+}
+
+// rankOfDeletedQueue puts the deletion of a queue before the unbindings of the remaining exchanges that
+// lead to it. Otherwise the queue could be left as the only route of a message, which it would keep from
+// the alternate exchange and then take along.
+func (d *Draft) rankOfDeletedQueue(c drafted, height int, heights *routeHeights) rank {
+	r := rank{dropRoutes, -height, 1}
+	for _, change := range c.changes {
+		b, ok := change.Before.(*meta.Binding)
+		if ok && d.State().Exchange(b.VHost, b.Source) != nil && -heights.ofBinding(b) < r.order {
+			r = rank{dropRoutes, -heights.ofBinding(b), -1}
+		}
+	}
+	return r
 }
 
 func rankOfDropped(p *meta.Policy) rank {

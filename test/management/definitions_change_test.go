@@ -329,6 +329,25 @@ func TestStepsKeepEveryRouteComplete(t *testing.T) {
 	})
 }
 
+// With the queue that goes as its only route, a message would miss the alternate exchange and be deleted.
+func TestStepsLeaveNoRouteOnlyToADeletedQueue(t *testing.T) {
+	appliesAfter(t, meta.Release07, 1, func(t *testing.T, a applying) {
+		a.apply(&applyRequest{}, "fanout in", "queue going", "queue kept", "bind in going", "bind in kept")
+		var states atomic.Int64
+		a.watchStates(func(s *meta.State) {
+			states.Add(1)
+			if left := slices.Collect(s.BindingsFrom("/", "in")); len(left) == 1 && left[0].Destination == "going" {
+				t.Errorf("state %d routes only to the queue that goes", states.Load())
+			}
+		})
+		done := a.apply(&applyRequest{Prune: true}, "fanout in", "fanout spare", "queue kept", "bind spare kept",
+			`policy p ^in$ {"alternate-exchange":"spare"}`)
+		if done.GetStepwise() == "" || states.Load() < 4 || a.state().Queue("/", "going") != nil {
+			t.Errorf("%d states; stepwise: %q", states.Load(), done.GetStepwise())
+		}
+	})
+}
+
 func TestOnlyTheConfirmedPlanIsApplied(t *testing.T) {
 	applies(t, 1, func(t *testing.T, a applying) {
 		base := []string{"queue kept", "queue going", `policy p ^kept$ {"max-length":5}`}
