@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -109,8 +110,12 @@ func TestReadDirectory(t *testing.T) {
 		return fmt.Sprint(list, err)
 	}
 	link := func(to string, name ...string) {
-		if err := os.Symlink(to, filepath.Join(name...)); err != nil {
-			t.Skip(err)
+		err := os.Symlink(to, filepath.Join(name...))
+		if err != nil && runtime.GOOS == "windows" {
+			t.Skip("symbolic links need a privilege on Windows: ", err)
+		}
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 	dir := t.TempDir()
