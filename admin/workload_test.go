@@ -56,14 +56,14 @@ func TestLargeYAMLTakesTurns(t *testing.T) {
 					turn, _ := w.awaitTurn(t.Context(), slots.Owner{Name: "u"}, adminv1.DefinitionService_DiffDefinitions_FullMethodName, request)
 					defer turn.Release()
 					begun.Add(1)
-					time.Sleep(time.Second)
+					time.Sleep(time.Second) // the call works, on fake time
 				}()
 			}
 			synctest.Wait()
 			if got := begun.Load(); got != want {
 				t.Errorf("%s: %d calls have begun, want %d", name, got, want)
 			}
-			time.Sleep(time.Minute)
+			time.Sleep(time.Minute) // enough fake time for all turns
 		})
 	}
 }

@@ -21,7 +21,7 @@ import (
 
 // CommitOptions configure Draft.Commit.
 type CommitOptions struct {
-	// Strict also refuses the draft if somebody else has declared one of its new objects meanwhile.
+	// Strict also refuses the draft if another client has declared one of its new objects meanwhile.
 	Strict bool
 	// OnlyIdle refuses it with a *BusyError if it would delete messages or consumers.
 	OnlyIdle bool

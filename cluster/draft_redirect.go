@@ -197,7 +197,7 @@ func (b *Broker) finishPrune(ctx context.Context, note meta.PruneNote) error {
 			return err
 		}
 	}
-	_, _ = d.add(note.Delete()) // it is gone if somebody else was faster
+	_, _ = d.add(note.Delete()) // it is gone if another caller was faster
 	_, err := d.Commit(ctx, CommitOptions{OnlyIdle: true})
 	return cmp.Or(err, inUse)
 }

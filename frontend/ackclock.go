@@ -59,7 +59,7 @@ func (k *AckClock) Start() {
 	k.follow()
 }
 
-// free lets the clock run for good, whoever stops it.
+// free lets the clock run for good, despite any stop.
 func (k *AckClock) free() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

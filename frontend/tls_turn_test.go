@@ -51,7 +51,7 @@ func TestNewcomersWaitForTheirTurn(t *testing.T) {
 			shaken <- secure
 		}()
 	}
-	time.Sleep(timeout + timeout/10)
+	time.Sleep(timeout + timeout/10) // the wait for a turn must outlast the timeout
 	connected.Channel(1)
 	if n := len(shaken); n > 0 {
 		t.Fatalf("%d handshakes have ended without a turn", n)

@@ -29,7 +29,7 @@ func (c *three) testStrangerStaysAlone(t *testing.T) {
 	c.stop(2)
 	stranger := c.Nodes[2].Stranger()
 	noError(t, stranger.Start())
-	time.Sleep(10 * time.Second)
+	time.Sleep(10 * time.Second) // an invitation would come meanwhile
 	wantNodes(t, stranger, 1)
 	wantNodes(t, c.Nodes[0], 3)
 	noError(t, stranger.Stop())
@@ -90,7 +90,7 @@ func (c *three) testMemberPassesClone(t *testing.T) {
 	c.channel(t, 0).send("", "jobs", nil, "a hat")
 	c.stop(2)
 	clone := c.startClone(2)
-	time.Sleep(10 * time.Second)
+	time.Sleep(10 * time.Second) // the clone reaches the members first
 	c.startSoon(c.Nodes[2])
 	c.expect(2, "jobs", "a hat")
 	c.agree()
@@ -107,9 +107,9 @@ func (c *three) testMembersPassClones(t *testing.T) {
 	c.agree()
 	c.stopAll()
 	clones := []*testcluster.Node{c.startClone(0), c.startClone(1), c.startClone(2)}
-	time.Sleep(5 * time.Second)
+	time.Sleep(5 * time.Second) // the clones start first
 	first := c.begin(0)
-	time.Sleep(20 * time.Second)
+	time.Sleep(20 * time.Second) // an election would end meanwhile
 	if slices.ContainsFunc(clones, (*testcluster.Node).Running) {
 		t.Error("a clone serves")
 	}

@@ -78,8 +78,8 @@ func Apply(ctx context.Context, b *cluster.Broker, plan Plan, o ApplyOptions) (*
 // maxAttempts bounds how often Execute plans, while others change the same objects.
 const maxAttempts = 10
 
-// Execute makes the steps of a plan as one change, unless Report.Stepwise says otherwise. If somebody
-// else changes one of its objects before the commit, it plans again. It refuses, with [Errors], to
+// Execute makes the steps of a plan as one change, unless Report.Stepwise says otherwise. If another
+// client changes one of its objects before the commit, it plans again. It refuses, with [Errors], to
 // delete a referenced object, a protected vhost, the actor or the last administrator. An error says
 // if it may have changed anything. The report is never nil.
 func Execute(ctx context.Context, b *cluster.Broker, planner Planner, o ApplyOptions) (report *Report, _ error) {

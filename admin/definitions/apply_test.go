@@ -197,7 +197,7 @@ func TestInterrupted(t *testing.T) {
 	wantNoDiff(t, b, d)
 }
 
-// TestChangedBeforeTheCommit lets somebody else change an object between the plan and its commit.
+// TestChangedBeforeTheCommit lets another client change an object between the plan and its commit.
 func TestChangedBeforeTheCommit(t *testing.T) {
 	t.Parallel()
 	const file = `{"queues": [{"name": "q", "vhost": "/", "durable": true}, {"name": "r", "vhost": "/", "durable": true}]}`

@@ -23,7 +23,7 @@ import (
 type CheckOptions struct {
 	// VHost is where the definitions of one vhost go. It may be empty, since few checks depend on it.
 	VHost string
-	// External names the exchanges, queues, vhosts and users that somebody else defines.
+	// External names the exchanges, queues, vhosts and users that are defined outside the files.
 	External []string
 }
 

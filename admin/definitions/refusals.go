@@ -109,7 +109,7 @@ func (a *application) checkFallbacks(plan Plan, wrong *problems) {
 	}
 }
 
-// isTopology reports whether e is a queue or an exchange that somebody has declared to stay.
+// isTopology reports whether e is a queue or an exchange that a client has declared to stay.
 func isTopology(s *meta.State, e meta.Entity) bool {
 	switch e := e.(type) {
 	case *meta.Queue:

@@ -49,7 +49,8 @@ func resolve(by func(wire.Table, policy.Effective) (policy.Settings, policy.Orig
 	s := &side{e, set, e.Definition()}
 	for _, f := range args {
 		if key := policy.KeyOfArgument(f.Name); origins[key].Source == policy.Argument {
-			if s.values[key] = f.Value.ByValue().Int; f.Value.Kind == wire.KindString {
+			s.values[key] = f.Value.ByValue().Int
+			if f.Value.Kind == wire.KindString {
 				s.values[key] = f.Value.Str
 			}
 		}

@@ -165,7 +165,8 @@ func (f *follower) noteKnown(ctx context.Context, list []meta.Entity, before *me
 			p.forgetInstant()
 		}
 	}
-	if p.Known = f.defs.LastID(); len(list) == 0 {
+	p.Known = f.defs.LastID()
+	if len(list) == 0 {
 		return nil
 	}
 	return f.s.store(ctx, p)

@@ -20,7 +20,7 @@ type invitations struct {
 	from map[string]Identity // by node; at most bookNodes
 }
 
-// note records a finished handshake on the listener's side. A probe is for whoever answers.
+// note records a finished handshake on the listener's side. A probe is for any node that answers.
 func (v *invitations) note(own Identity, theirs *hello) {
 	if own.Cluster != "" || theirs.id.Cluster == "" || theirs.want == "" {
 		return

@@ -35,7 +35,7 @@ func (s *service) dial(context.Context, string, string) (net.Conn, error) {
 			body, _ := io.ReadAll(r.Body)
 			if number > s.lost.Load() {
 				s.answered.Add(1)
-				time.Sleep(time.Duration(s.delay.Load()))
+				time.Sleep(time.Duration(s.delay.Load())) // the server's latency, on fake time
 				response := http.Response{StatusCode: http.StatusOK, ProtoMajor: 1, ProtoMinor: 1,
 					ContentLength: int64(len(body)), Body: io.NopCloser(strings.NewReader(string(body)))}
 				_ = response.Write(server) // the next read fails too

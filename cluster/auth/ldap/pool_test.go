@@ -19,7 +19,7 @@ func acceptBinds(c net.Conn, delay time.Duration) {
 		if _, err := c.Read(request); err != nil {
 			return
 		}
-		time.Sleep(delay)
+		time.Sleep(delay) // the server's latency, on fake time
 		id := request[4]
 		_, _ = c.Write([]byte{0x30, 12, 2, 1, id, 0x61, 7, 0x0a, 1, 0, 4, 0, 4, 0}) // the next read fails too
 	}

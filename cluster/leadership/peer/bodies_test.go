@@ -55,7 +55,7 @@ func TestTailsAreForgottenAtBothEnds(t *testing.T) {
 				body := bytes.Repeat([]byte{i}, size)
 				most = max(most, frame(body), frame(body))
 			}
-			time.Sleep(bodypack.IdleTime)
+			time.Sleep(bodypack.IdleTime) // the link falls idle, on fake time
 			if got := [2]int64{most, frame(nil)}; got != want {
 				t.Errorf("protocol %d: the receiver holds %v bytes when busy and when idle, want %v", version, got, want)
 			}
