@@ -32,6 +32,7 @@ var neverKept = map[string]string{
 	losses.PublishFailed:             "undo keeps no messages that the broker has not accepted, so publish them again",
 	losses.NodeRemoved:               "only a backup, a standby or the data directory of that node can have them",
 	losses.Erased:                    "undo keeps neither trimmed nor retained messages, so only a backup can have them",
+	losses.LeftOut:                   "undo keeps nothing that a migration or a switchover leaves out",
 	losses.Returned:                  "their publisher has got them back",
 	losses.Unreachable:               "undo keeps no messages that were lost between nodes",
 	queue.ExitRefused.String():       "undo keeps no messages that a queue has refused",

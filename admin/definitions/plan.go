@@ -76,11 +76,8 @@ var nouns = map[Kind]string{VHosts: "vhost", Users: "user", Permissions: "permis
 // String returns one line, such as "~ policy ttl in vhost /: priority 0 -> 1".
 func (s *Step) String() string {
 	var b strings.Builder
-	b.WriteString(marks[s.Action] + " " + nouns[s.Kind] + " " + s.Name)
-	if s.VHost != "" {
-		b.WriteString(" in vhost " + s.VHost)
-	}
-	if text := s.differences(); text != "" {
+	b.WriteString(marks[s.Action] + " " + s.Subject())
+	if text := s.Differences(); text != "" {
 		b.WriteString(": " + text)
 	}
 	if s.Action == Conflict {
@@ -89,8 +86,16 @@ func (s *Step) String() string {
 	return b.String()
 }
 
-// differences returns the changes and Why in words.
-func (s *Step) differences() string {
+// Subject names the definition, such as "policy ttl in vhost /".
+func (s *Step) Subject() string {
+	if s.VHost == "" {
+		return nouns[s.Kind] + " " + s.Name
+	}
+	return nouns[s.Kind] + " " + s.Name + " in vhost " + s.VHost
+}
+
+// Differences returns the changes and Why in words.
+func (s *Step) Differences() string {
 	parts := make([]string, len(s.Changes))
 	for i, c := range s.Changes {
 		parts[i] = c.Field

@@ -131,7 +131,7 @@ func refuseConflicts(conflicts []Step) error {
 	for i := range conflicts {
 		step := &conflicts[i]
 		wrong.add(&Problem{Position: step.Position(), Field: step.item.path(), Value: quote(step.Name),
-			Text: "is in conflict, so nothing was applied: " + step.differences()})
+			Text: "is in conflict, so nothing was applied: " + step.Differences()})
 	}
 	return wrong.err()
 }

@@ -22,6 +22,8 @@ const (
 	NodeRemoved = "node-removed"
 	// Erased is for what an operator deletes outside queues: a part of a stream, or retained messages.
 	Erased = "erased"
+	// LeftOut is for what a command does not carry by design, such as a transient queue in a switchover.
+	LeftOut = "left-out"
 )
 
 // StreamDeleted is the cause that tells the deletion of a stream from that of a queue. It is stored.
@@ -44,7 +46,7 @@ func Reasons() (list []string) {
 	for e := queue.ExitRejected; e < queue.Exits; e++ {
 		list = append(list, e.String())
 	}
-	return append(list, Unroutable, Returned, Unreachable, PublishFailed, NodeRemoved, Erased)
+	return append(list, Unroutable, Returned, Unreachable, PublishFailed, NodeRemoved, Erased, LeftOut)
 }
 
 // Status says whether a loss needs attention. The numbers are stored.
