@@ -9,12 +9,12 @@ import (
 	"encoding/base64"
 	"fmt"
 	"hash"
-	"math"
-	"runtime"
 	"slices"
 	"strings"
 
 	"golang.org/x/crypto/argon2"
+
+	"github.com/brokerd/brokerd/internal/handshake"
 )
 
 // Cost of a new password hash: the first of the settings that OWASP recommends for argon2id with
@@ -47,24 +47,9 @@ const (
 // MaxPasswordLen is the greatest length of a password in bytes; longer ones never match.
 const MaxPasswordLen = 4096
 
-// ParallelHashes returns how many slow hashes run at a time. That bounds their memory, and leaves
-// half of the processors to users who are logged in.
-func ParallelHashes() int { return cap(argonSlots) }
-
-var argonSlots = make(chan struct{}, hashSlots(runtime.GOMAXPROCS(0), math.MaxInt64))
-
-// LimitHashMemory keeps the hashes within a quarter of a memory limit. Call it before any node starts.
-func LimitHashMemory(limit int64) {
-	argonSlots = make(chan struct{}, hashSlots(runtime.GOMAXPROCS(0), limit))
-}
-
-func hashSlots(processors int, limit int64) int {
-	return int(max(1, min(int64(processors/2), limit/4/(usualArgonMemory<<10))))
-}
-
 func argon(password string, salt []byte, passes, memory uint32, lanes uint8, keyLen uint32) []byte {
-	argonSlots <- struct{}{}
-	defer func() { <-argonSlots }()
+	defer argonSlots.take(int64(memory)<<10, int(lanes))()
+	defer handshake.MakeWay()()
 	return argon2.IDKey([]byte(password), salt, passes, memory, lanes, keyLen)
 }
 

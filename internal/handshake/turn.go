@@ -13,6 +13,20 @@ import (
 // because password hashes may take half (meta.ParallelHashes).
 var computing = make(chan struct{}, (runtime.GOMAXPROCS(0)+2)/3)
 
+// others counts the calls of MakeWay that have not ended.
+var others atomic.Int32
+
+// maxRest bounds the rest after a turn, which is timed by the wall clock and may include a stall.
+const maxRest = 20 * time.Millisecond
+
+// MakeWay halves the share of handshakes until end is called: each turn is followed by a rest as long
+// as itself. Password hashes call it. With two or four processors, both together would take them all.
+// Handshakes do not simply wait for hashes, which take a hundred times as long.
+func MakeWay() (end func()) {
+	others.Add(1)
+	return func() { others.Add(-1) }
+}
+
 // Line is where handshakes wait, in the order of their arrival.
 type Line struct {
 	front chan struct{} // an element for each that has a turn, or competes with other lines for one
@@ -38,7 +52,10 @@ type Waiter interface {
 }
 
 // Turn is the right of one handshake to compute. The zero value is not taken.
-type Turn struct{ line atomic.Pointer[Line] }
+type Turn struct {
+	line  atomic.Pointer[Line]
+	began time.Time // set before line
+}
 
 // Take waits in l. It returns false if cancel is closed first.
 func (t *Turn) Take(l *Line, cancel <-chan struct{}) bool {
@@ -49,6 +66,7 @@ func (t *Turn) Take(l *Line, cancel <-chan struct{}) bool {
 	}
 	select {
 	case computing <- struct{}{}:
+		t.began = time.Now()
 		t.line.Store(l)
 		return true
 	case <-cancel:
@@ -62,10 +80,21 @@ func (t *Turn) End() {
 	if t.line.Load() == nil { // every read and write comes here
 		return
 	}
-	if l := t.line.Swap(nil); l != nil {
-		<-computing
-		<-l.front
+	l := t.line.Swap(nil)
+	if l == nil {
+		return
 	}
+	if rest := min(time.Since(t.began), maxRest); rest > 0 && others.Load() > 0 {
+		time.AfterFunc(rest, l.pass)
+		return
+	}
+	l.pass()
+}
+
+// pass lets the next handshake compute.
+func (l *Line) pass() {
+	<-computing
+	<-l.front
 }
 
 // InTurns makes c a Waiter, for servers that run the handshake themselves. timeout is that of the

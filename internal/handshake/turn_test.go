@@ -56,6 +56,34 @@ func TestLinesAlternate(t *testing.T) {
 	})
 }
 
+func TestHandshakesMakeWay(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const turns, work = 10, 2 * time.Millisecond
+		line := NewLine()
+		crowd := func() time.Duration {
+			began := time.Now()
+			for range turns {
+				var turn Turn
+				turn.Take(line, nil)
+				<-time.After(work)
+				turn.End()
+			}
+			return time.Since(began)
+		}
+		if got := crowd(); got != turns*work {
+			t.Errorf("alone, the handshakes take %v, want %v", got, turns*work)
+		}
+		end := MakeWay()
+		if got, want := crowd(), (2*turns-1)*work; got != want {
+			t.Errorf("beside a hash, the handshakes take %v, want %v", got, want)
+		}
+		end()
+		if got, want := crowd(), (turns+1)*work; got != want { // with the last rest from before
+			t.Errorf("after the hash, the handshakes take %v, want %v", got, want)
+		}
+	})
+}
+
 func TestSlowClientHoldsNoTurn(t *testing.T) {
 	for name, use := range map[string]func(net.Conn){
 		"read":  func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) },
