@@ -18,6 +18,12 @@ func long(l *scriptLog, s Settings, deadLetter func(*DeadLetterBatch)) *Queue {
 // exchange is bounded, and all comes in order.
 func TestDeadLettersGoInSteps(t *testing.T) {
 	t.Parallel()
+	t.Run("free memory", func(t *testing.T) { deadLettersGoInSteps(t, 0, maxRouting) })
+	t.Run("tight memory", func(t *testing.T) { deadLettersGoInSteps(t, 1<<20, routedTogether) })
+}
+
+// deadLettersGoInSteps lets other queues hold taken bytes of the node's memory.
+func deadLettersGoInSteps(t *testing.T, taken int64, window int) {
 	const messages, size = 3000, 16 << 10
 	l := newScriptLog()
 	var inFlight []*DeadLetterBatch // the runner's
@@ -42,9 +48,12 @@ func TestDeadLettersGoInSteps(t *testing.T) {
 		publish(q, id, id+100, size, true)
 		l.flush(q)
 	}
+	q.pager.mem.Charge(taken)
 	q.Configure(Settings{MaxLength: 0, MaxBytes: None, MessageTTL: None, Expires: None, DeliveryLimit: None, DeadLetters: true})
 	for done := false; !done; {
-		l.flush(q)
+		for range 20 { // more loads than any window has batches
+			l.flush(q)
+		}
 		var safe []*DeadLetterBatch
 		q.call(func() {
 			safe, inFlight, bytes = inFlight, nil, 0
@@ -54,7 +63,7 @@ func TestDeadLettersGoInSteps(t *testing.T) {
 			b.Done()
 		}
 	}
-	if limit := maxRouting + 2*routedTogether; most > limit {
+	if limit := window + 2*routedTogether; most > limit {
 		t.Errorf("%d bytes were in flight at once, want %d at most", most, limit)
 	}
 	if n := q.Totals(); n[msgstat.Got] > 0 || n[msgstat.Delivered] > 0 {

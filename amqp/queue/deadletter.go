@@ -156,10 +156,19 @@ func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
 
 // mayRoute reports whether more records may be passed to the dead-letter exchange now.
 func (dl *deadLetters) mayRoute() bool {
-	if dl.routing >= maxRouting || !dl.q.may(deadLetter) {
+	if dl.routing >= dl.window() || !dl.q.may(deadLetter) {
 		return false
 	}
 	return !dl.q.set.DeadLetters || dl.routesCurrent()
+}
+
+// window returns the bytes that may be in flight. Many queues can expire at once, so each has only one
+// batch while the node's memory for messages is tight.
+func (dl *deadLetters) window() int {
+	if dl.routing >= routedTogether && dl.q.pager.mem.tight(0) {
+		return routedTogether
+	}
+	return maxRouting
 }
 
 // changeRoute prepares for the settings s. If they end the dead-letter exchange, the dead letters that the
