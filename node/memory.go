@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -40,11 +42,20 @@ func FitBallast() {
 	}
 }
 
+// LimitProcess sizes what all nodes of a process share. The command calls it before the start.
+func LimitProcess(limit int64) {
+	meta.LimitHashMemory(limit)
+	block.LimitBuffers(limit)
+}
+
 // resizeMemory passes a new memory limit to all that has a share of it.
 func (n *Node) resizeMemory(old, cfg *config.Config) {
 	n.memory.SetBudget(messageMemory(cfg))
 	n.input.SetMemory(cfg.Memory.Limit)
 	n.store.SetReferenceBytes(referenceMemory(cfg))
+	if cfg.Machine.Simulator == nil {
+		LimitProcess(cfg.Memory.Limit)
+	}
 	if debug.SetMemoryLimit(-1) == RuntimeLimit(old.Memory.Limit) { // otherwise GOMEMLIMIT has set it
 		debug.SetMemoryLimit(RuntimeLimit(cfg.Memory.Limit))
 		FitBallast()
@@ -53,6 +64,25 @@ func (n *Node) resizeMemory(old, cfg *config.Config) {
 
 // resizeInterval is how often the node reads the memory of its machine or container.
 const resizeInterval = 2 * time.Second
+
+// heedThrottling applies memory.high before the node sizes what stays until the next start. Only the
+// metadata tells whether the cluster has adopted that limit.
+func (n *Node) heedThrottling() {
+	if n.cfg.Machine.Simulator != nil || !n.broker.Adopted(upgrade.MemoryHigh) {
+		return
+	}
+	total, err := config.CurrentMemory(true)
+	if err != nil {
+		return // followMemory tries again
+	}
+	n.adjusting.Lock()
+	defer n.adjusting.Unlock()
+	old := n.live.Load()
+	if cfg := n.resized(total); cfg != old {
+		n.resizeMemory(old, cfg)
+		n.live.Store(cfg)
+	}
+}
 
 // followMemory applies changes of that memory, as by "docker update" or a pod's resize, until the node
 // stops.
@@ -80,12 +110,18 @@ func (n *Node) followMemory() {
 func (n *Node) fitMemory(total int64) (limit int64) {
 	n.adjusting.Lock()
 	defer n.adjusting.Unlock()
+	cfg := n.resized(total)
+	n.apply(cfg)
+	return cfg.Memory.Limit
+}
+
+// resized returns the live settings for a machine with total bytes. adjusting is held.
+func (n *Node) resized(total int64) *config.Config {
 	n.totalMemory = total
 	old := n.live.Load()
 	cfg := old.Resized(total)
 	if cfg.Memory.Limit != old.Memory.Limit {
 		n.log.Info("memory.limit follows the memory of this machine or container", "total", total, "old", old.Memory.Limit, "new", cfg.Memory.Limit)
 	}
-	n.apply(cfg)
-	return cfg.Memory.Limit
+	return cfg
 }

@@ -282,6 +282,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		return nil, err
 	}
 	pprof.SetGoroutineLabels(context.Background())
+	n.heedThrottling()
 	n.beginStep(stepDefinitions)
 	n.warnOfStrayDirs()
 	n.watchDisk()
@@ -294,7 +295,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		return nil, err
 	}
 	imported()
-	o := serverOptions(cfg)
+	o := serverOptions(n.live.Load())
 	o.Budget, o.Outages = n.input, n.broker.Cluster()
 	o.Clock = n.broker.Cluster().Clock()
 	o.DiskShare = n.broker.Cluster().DiskShare

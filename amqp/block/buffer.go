@@ -21,7 +21,7 @@ type Buffer struct {
 }
 
 const (
-	// spareBuffers bounds the bytes in the free list.
+	// spareBuffers bounds the bytes in the free list; see LimitBuffers.
 	spareBuffers = 16 << 20
 	// A body may leave 1/wasteful of a reused buffer empty.
 	wasteful = 8
@@ -35,10 +35,21 @@ type buffers struct {
 	mu     sync.Mutex
 	spare  []*Buffer
 	bytes  int
+	limit  int // of bytes
 	unused int // minimum length of spare since the last trim
 }
 
-var spare buffers
+var spare = buffers{limit: spareBuffers}
+
+// LimitBuffers keeps the free buffers of the process within a sixteenth of a memory limit. TrimBuffers
+// drops those that are there already.
+func LimitBuffers(memory int64) { spare.setLimit(memory) }
+
+func (s *buffers) setLimit(memory int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.limit = int(min(memory/16, spareBuffers))
+}
 
 // NewBuffer returns a Buffer with one reference and room for n bytes, which are not zeroed.
 func NewBuffer(n int) *Buffer {
@@ -98,7 +109,7 @@ func (s *buffers) put(b *Buffer) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bytes+cap(b.bytes) <= spareBuffers {
+	if s.bytes+cap(b.bytes) <= s.limit {
 		s.spare = append(s.spare, b)
 		s.bytes += cap(b.bytes)
 	}

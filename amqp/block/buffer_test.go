@@ -3,7 +3,7 @@ package block
 import "testing"
 
 func TestBufferIsUsedAgain(t *testing.T) {
-	var s buffers
+	s := buffers{limit: spareBuffers}
 	b := &Buffer{bytes: make([]byte, 100_000)}
 	s.put(b)
 	for _, n := range []int{100_001, 70_000} {
@@ -40,7 +40,7 @@ func TestBufferHasHolders(t *testing.T) {
 }
 
 func TestSpareBuffersAreBounded(t *testing.T) {
-	var s buffers
+	s := buffers{limit: spareBuffers}
 	for range 100 {
 		s.put(&Buffer{bytes: make([]byte, 1<<20)})
 	}
@@ -119,5 +119,18 @@ func BenchmarkArena(b *testing.B) {
 				way.put(buf)
 			}
 		})
+	}
+}
+
+func TestFreeBuffersFollowTheMemoryLimit(t *testing.T) {
+	for memory, want := range map[int64]int{64 << 20: 4 << 20, 1 << 40: spareBuffers} {
+		var s buffers
+		s.setLimit(memory)
+		for range 20 {
+			s.put(&Buffer{bytes: make([]byte, 1<<20)})
+		}
+		if s.bytes != want {
+			t.Errorf("a limit of %d bytes keeps %d, want %d", memory, s.bytes, want)
+		}
 	}
 }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/config/rabbit"
@@ -240,7 +239,7 @@ func keepTwoProcessors() {
 // limitMemory derives the soft limit of the Go runtime from memory.limit.
 func (p *process) limitMemory() {
 	limit := p.cfg.Memory.Limit
-	meta.LimitHashMemory(limit)
+	node.LimitProcess(limit)
 	if total, err := config.TotalMemory(); err == nil && limit > total {
 		p.log.Warn("memory.limit is more than the memory of this machine or container", "limit", limit, "total", total)
 	}

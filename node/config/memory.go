@@ -141,7 +141,11 @@ func (m Memory) Watermark() int64 {
 // protocol. It is a tenth above the limit, but at most halfway to all the memory there is.
 func (m Memory) Ceiling() int64 {
 	margin := m.Limit / 10
-	if total, err := m.total(); err == nil {
+	total, err := m.basis, error(nil)
+	if total == 0 {
+		total, err = m.total()
+	}
+	if err == nil {
 		margin = min(margin, max(0, total-m.Limit)/2)
 	}
 	return m.Limit + margin

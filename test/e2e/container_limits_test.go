@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,8 +14,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/protocolsuite"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testupgrade"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -60,14 +63,64 @@ func setCgroupMemory(t *testing.T, root string, limit int64) {
 	}
 }
 
+// seeAsCgroups lets the broker read the files below root in place of the kernel's.
+func (b *broker) seeAsCgroups(root string) {
+	const inOwnView = `mount --bind "$0" /sys/fs/cgroup && exec "$@"`
+	b.proc.Args = append([]string{"--mount", "sh", "-c", inOwnView, root, b.proc.Program}, b.proc.Args...)
+	b.proc.Program = "unshare"
+}
+
+// TestThrottledContainer has only memory.high limit a node. In a new cluster, that sizes the default of
+// amqp.max_message_size from the start. After an upgrade it changes nothing until that is finished.
+func TestThrottledContainer(t *testing.T) {
+	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	testmust.Succeed(t, err)
+	unified := regexp.MustCompile(` /sys/fs/cgroup(\S*) .* - cgroup2 `).FindSubmatch(mounts)
+	if unified == nil {
+		t.Skip("this system has no cgroups of version 2")
+	}
+	const high = 256 * mib
+	followed := fmt.Sprint("new=", high/100*60)
+	start := func(t *testing.T, b *broker) (tooLarge bool) {
+		cgroup := smallDisk(t, "size=1m")
+		setCgroupMemory(t, cgroup, 2*gib)
+		dir := filepath.Join(cgroup, string(unified[1]))
+		testmust.Succeed(t, os.MkdirAll(dir, 0o755))
+		testmust.Succeed(t, os.WriteFile(filepath.Join(dir, "memory.high"), fmt.Appendln(nil, high), 0o644))
+		b.seeAsCgroups(cgroup)
+		b.start()
+		ch := b.channel()
+		testmust.Succeed(t, ch.Confirm(false))
+		confirm, err := ch.PublishWithDeferredConfirm("", "nowhere", false, false, amqp.Publishing{Body: make([]byte, 20*mib)})
+		return err != nil || !confirm.Wait()
+	}
+	t.Run("new", func(t *testing.T) {
+		b := newBroker(t)
+		if !start(t, b) || !strings.Contains(b.log(0), followed) {
+			t.Error("the node takes a message of over an eighth of its memory limit")
+		}
+	})
+	t.Run("upgraded", func(t *testing.T) {
+		b := newBroker(t)
+		testmust.Succeed(t, testupgrade.Prepare(t.Context(), b.dir, meta.Release07))
+		if start(t, b) {
+			t.Error("the node refuses a message that the last release took")
+		}
+		time.Sleep(3 * time.Second) // the node reads its cgroup every two seconds
+		if strings.Contains(b.log(0), followed) {
+			t.Error("the limit has changed before the upgrade is finished")
+		}
+		control(t, prepared(brokerctl()), &member{broker: b}, "upgrade", "finish")
+		testwait.Until(t, "the new limit", func() bool { return strings.Contains(b.log(0), followed) })
+	})
+}
+
 // TestResizedContainer lowers the memory of a node whose cache is full, and raises it again.
 func TestResizedContainer(t *testing.T) {
 	cgroup := smallDisk(t, "size=1m")
 	setCgroupMemory(t, cgroup, 2*gib)
 	b := newBroker(t)
-	const inOwnView = `mount --bind "$0" /sys/fs/cgroup && exec "$@"`
-	b.proc.Args = append([]string{"--mount", "sh", "-c", inOwnView, cgroup, b.proc.Program}, b.proc.Args...)
-	b.proc.Program = "unshare"
+	b.seeAsCgroups(cgroup)
 	b.start()
 	ch, script := b.channel(), protocolsuite.Scripts["AMQP 0-9-1"]
 	bodies := slices.Repeat([][]byte{make([]byte, 20_000)}, 1000)
