@@ -128,6 +128,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.Host.Lenient = func() bool { return !b.serves() } // the broker itself closes the consumers
 	o.Features.StoresAnnotations = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	o.Features.CountsLikeRabbitMQ = b.LikeRabbitMQ
+	o.Features.Isolates = func() bool { return b.Adopted(upgrade.LoneAttempts) }
 	if q.Group != 0 {
 		o.Features.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
 	}

@@ -353,6 +353,9 @@ type Consumer struct {
 	place      int    // index in consumers.list
 	batch      []Piece
 	batchBytes int
+	restraint  restraint
+	batches    bool                  // it has outlasted batchPatience
+	stillSince int64                 // start of its restraint, or its last settlement since; or 0
 	engine     atomic.Pointer[Queue] // last engine that it was attached to, unless Tracked
 	had        []Range               // its deliveries, unless Tracked; see backlog.hold
 	hadLive    int                   // len(had) after the last compaction

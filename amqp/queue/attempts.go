@@ -14,6 +14,7 @@ type attempts struct {
 	// correction turns total into the delivery count of AMQP 1.0, which leaves out releases and
 	// exists in every type of queue.
 	correction int32
+	lost       bool // the last one ended with the loss of its consumer, see isolation
 }
 
 // total is what consumers see as x-delivery-count, or with Settings.CountsApart as x-acquired-count.
@@ -116,19 +117,23 @@ func (b *memBlock) setAttempts(i uint32, a attempts) {
 		b.failures = make(map[uint32]attempts)
 	}
 	b.failures[i] = a
+	if a.lost {
+		b.subqueue.q.isolation.note(b, i)
+	}
 }
 
 // countFree counts an attempt of the records [lo, hi] of b that no limit applies to.
 func (q *Queue) countFree(b *memBlock, lo, hi uint32, how Outcome) {
 	for i := lo; i <= hi; i++ {
 		a := b.failures[i].next(false)
+		a.lost = a.lost && how == Abandon
 		b.setAttempts(i, a)
 		q.chooseRear(b, i, a, how)
 	}
 	q.log.markDirty(b)
 }
 
-// The log and a handoff describe the attempts of a record in up to five words. The word for failed
+// The log and a handoff describe the attempts of a record in up to six words. The word for failed
 // attempts has the record's index in the upper half and the count in the lower. The others have a
 // kind, the index and a value. Older releases read those as the failure count of a record beyond
 // the block and skip them.
@@ -137,6 +142,7 @@ const (
 	attemptValue = 1<<attemptBits - 1
 	attemptKind  = 31 << (attemptBits + retryIndexBits)
 
+	lostWord       = 3 << (attemptBits + retryIndexBits) // attempts.lost
 	freeWord       = 4 << (attemptBits + retryIndexBits) // attempts.free
 	turnWord       = 5 << (attemptBits + retryIndexBits) // rearPlace.turn
 	behindWord     = 6 << (attemptBits + retryIndexBits) // rearPlace.behind, from the record's offset
@@ -153,6 +159,9 @@ func (b *memBlock) appendAttempts(words []uint64, first, n uint32) []uint64 {
 			words = append(words, uint64(i-first)<<32|uint64(a.failed))
 		}
 		index := uint64(i-first) << attemptBits
+		if a.lost {
+			words = append(words, lostWord|index)
+		}
 		if a.free > 0 {
 			words = append(words, freeWord|index|uint64(a.free))
 		}
@@ -178,11 +187,13 @@ func (b *memBlock) restoreAttempt(w uint64) {
 	}
 	switch a, p := b.failures[i], b.places[i]; kind {
 	case 0:
-		b.setAttempts(i, attempts{uint32(w), a.free, a.correction})
+		b.setAttempts(i, attempts{uint32(w), a.free, a.correction, a.lost})
+	case lostWord:
+		b.setAttempts(i, attempts{a.failed, a.free, a.correction, true})
 	case freeWord:
-		b.setAttempts(i, attempts{a.failed, uint32(w), a.correction})
+		b.setAttempts(i, attempts{a.failed, uint32(w), a.correction, a.lost})
 	case correctionWord:
-		b.setAttempts(i, attempts{a.failed, a.free, int32(w)})
+		b.setAttempts(i, attempts{a.failed, a.free, int32(w), a.lost})
 	case turnWord:
 		b.setPlace(i, rearPlace{value, p.behind})
 	case behindWord:

@@ -41,7 +41,11 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 			return
 		}
 		unacked := 0
+		var kept []Range
 		if c.Returning {
+			if c.Succeeds != nil {
+				kept = slices.Clip(c.Succeeds.Kept)
+			}
 			unacked, c.Void = q.backlog.reclaim(c.Held, c)
 			unacked += q.consumers.inherit(c)
 			c.Succeeds = nil // or each consumer would keep all its predecessors in memory
@@ -50,6 +54,9 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 			q.consumers.replace(former, c, unacked)
 		} else {
 			q.consumers.attach(c, unacked)
+		}
+		if unacked > 0 {
+			q.isolation.resume(c, append(kept, subtract(c.Held, c.Void)...))
 		}
 		if unacked > 0 && !c.Tracked {
 			c.had = subtract(c.Held, c.Void)
@@ -75,6 +82,7 @@ func (cs *consumers) seat(c *Consumer, place int, joined uint64, unacked int) {
 	_, c.remote = c.Receiver.(RemoteReceiver)
 	c.attached, c.unacked, c.blocked, c.waiting, c.place = true, unacked, false, false, place
 	c.had, c.hadLive = nil, 0
+	c.restraint, c.stillSince = unrestrained, 0
 	if !c.Tracked {
 		c.engine.Store(cs.q)
 	}
@@ -116,7 +124,7 @@ func (cs *consumers) detachAll(tell func(*Consumer) bool) {
 
 // makeReady adds c to the ready ring if it can accept messages.
 func (cs *consumers) makeReady(c *Consumer) {
-	if c.attached && !c.blocked && c.credit() > 0 && (cs.active == nil || cs.active == c && !cs.outranked) {
+	if c.attached && !c.blocked && c.restraint == unrestrained && c.credit() > 0 && (cs.active == nil || cs.active == c && !cs.outranked) {
 		if cs.q.set.LeastBusy && int(c.load) != c.unacked {
 			cs.ready.remove(c)
 			c.load = int32(min(c.unacked, maxCredit))

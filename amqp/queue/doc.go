@@ -86,6 +86,7 @@
 //		basic.get                        gets                        get.go
 //		dead letters                     deadLetters                 deadletter.go
 //		delivery rate                    throttle                    rate.go
+//		messages that end consumers      isolation                   isolation.go
 //		message groups                   groups                      group.go
 //		moves of single messages         replacements                replace.go
 //		publishers that wait for room    room                        room.go

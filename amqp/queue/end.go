@@ -174,6 +174,7 @@ func (q *Queue) forgetMessages() {
 	q.backlog.readyN, q.backlog.unackedN, q.backlog.readyBytes, q.deadLetters.count, q.deadLetters.senders = 0, 0, 0, 0, nil
 	q.deadLetters.bytes, q.deadLetters.unrouted, q.deadLetters.found = 0, nil, nil
 	q.retries, q.log.returned, q.suspect = retries{q: q}, nil, suspect{}
+	q.isolation.worst, q.isolation.waiting = nil, nil
 	if q.expiry.alarm != nil {
 		q.expiry.alarm.Stop()
 	}

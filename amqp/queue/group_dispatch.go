@@ -95,6 +95,9 @@ func (gs *groups) take(c, holder *Consumer, n int) (got int) {
 	var m candidate
 	for got < n && c.batchBytes < maxTurn && gs.find(holder, &m) {
 		b, first, k := m.blk, m.index, 1
+		if a := b.attemptsOf(first); a.lost && gs.q.isolation.admit(c, a, 1) == 0 {
+			break
+		}
 		pos := b.position(first)
 		if gs.assign(&m, c, holder); m.lane != nil {
 			gs.unlist(m.lane)

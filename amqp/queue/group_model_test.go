@@ -24,7 +24,8 @@ func TestGroupModel(t *testing.T) {
 				w.consume(t)
 				t.Repeat(map[string]func(*rapid.T){"": w.check, "publish": w.publish, "consume": w.consume,
 					"settle": w.settle, "settle more": w.settle, "settle again": w.settle, "cancel": w.cancel, "get": w.get,
-					"wait": w.wait, "operate": w.operate, "crash": w.crash, "restart": w.restart, "move": w.move})
+					"wait": w.wait, "operate": w.operate, "crash": w.crash, "restart": w.restart, "move": w.move,
+					"die": w.die})
 			})
 		})
 	}
@@ -40,6 +41,8 @@ type groupMessage struct {
 	// unowned is set if the engine cannot know the holder, and passed once a later message of the
 	// group was delivered.
 	unowned, passed bool
+	failed          int64
+	lost            bool // its last consumer was lost
 }
 
 type groupClient struct {
@@ -75,6 +78,8 @@ func newGroupWorld(t *rapid.T, kind string) *groupWorld {
 		MaxPriority: pick[uint8](t, "priorities", 0, 0, 1), SingleActive: pick(t, "single", false, false, false, true),
 		Memory: NewMemory(pick[int64](t, "memory", 0, 1), 0), Router: Router{DeadLetter: w.discarded}}
 	w.opts.Memory.floor = 1
+	w.opts.Settings.DeliveryLimit = pick[int64](t, "delivery limit", None, 1, 3)
+	w.opts.Features.Isolates = func() bool { return true }
 	if w.opts.Replicated {
 		w.raft = newEpochLog()
 		w.opts.Log = w.raft
@@ -133,6 +138,36 @@ func (w *groupWorld) obstacle(m *groupMessage, c *groupClient) string {
 	return ""
 }
 
+// isolated reports whether m must be delivered alone.
+func (w *groupWorld) isolated(m *groupMessage) bool {
+	limit := w.opts.Settings.DeliveryLimit
+	return limit > 0 && m.lost && 2*m.failed > limit
+}
+
+// restrained reports whether c has an isolated message, or has others while one may be next.
+func (w *groupWorld) restrained(c *groupClient) bool {
+	return len(w.heldBy(c)) > 0 && slices.ContainsFunc(w.messages, func(m *groupMessage) bool {
+		return w.isolated(m) && (m.holder == c || w.obstacle(m, c) == "")
+	})
+}
+
+// count applies the delivery limit to messages that one client has requeued.
+func (w *groupWorld) count(how Outcome, list []*groupMessage) {
+	limit := w.opts.Settings.DeliveryLimit
+	var blamed *groupMessage
+	for _, m := range list {
+		if len(list) == 1 || (w.isolated(m) && (blamed == nil || m.priority > blamed.priority)) {
+			blamed = m
+		}
+	}
+	for _, m := range list {
+		if how != Abandon || 2*m.failed <= limit || m == blamed {
+			m.failed++
+		}
+		m.lost, m.gone = how == Abandon, m.failed > limit
+	}
+}
+
 func (c *groupClient) Deliver(by *Consumer, pieces []Piece) {
 	w := c.w
 	w.mu.Lock()
@@ -142,6 +177,9 @@ func (c *groupClient) Deliver(by *Consumer, pieces []Piece) {
 			m := w.messages[id]
 			why := w.obstacle(m, c)
 			w.expect(why == "", why, m)
+			if held := w.heldBy(c); by.Receiver != nil && len(held) > 0 {
+				w.expect(!w.isolated(m) && !slices.ContainsFunc(held, w.isolated), "not alone", m)
+			}
 			w.expect(p.Redelivered || !m.seen, "no redelivered flag", m)
 			w.expect(m.deadline == 0 || m.deadline >= w.clock.now(), "expired", m)
 			for _, o := range w.messages[:id] {
@@ -184,6 +222,8 @@ func (w *groupWorld) expectServed(c *groupClient) {
 
 func (w *groupWorld) check(t *rapid.T) {
 	w.flush()
+	w.q.call(w.q.isolation.review)
+	w.flush()
 	got, _ := w.q.Status()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -200,7 +240,7 @@ func (w *groupWorld) check(t *rapid.T) {
 		}
 	}
 	for _, c := range w.clients {
-		if c.consuming && c.c.Activity() != Waiting && len(w.heldBy(c)) < c.c.Prefetch {
+		if c.consuming && c.c.Activity() != Waiting && len(w.heldBy(c)) < c.c.Prefetch && !w.restrained(c) {
 			w.expectServed(c)
 		}
 	}
@@ -250,6 +290,9 @@ func (w *groupWorld) answer(c *groupClient, how Outcome, list ...*groupMessage) 
 				m.due = w.clock.now() + groupRetry
 			}
 		}
+		if w.opts.Settings.DeliveryLimit != None && how.Requeues() && how.byClient() {
+			w.count(how, list)
+		}
 		w.expire()
 	})
 	w.q.Settle(s)
@@ -289,6 +332,26 @@ func (w *groupWorld) cancel(t *rapid.T) {
 	if w.check(t); pick(t, "dies", true, false) {
 		w.answer(c, pick(t, "outcome", Abandon, Cut), w.heldBy(c)...)
 	}
+}
+
+// die replaces a client that holds messages with a new consumer, which finds them ready.
+func (w *groupWorld) die(t *rapid.T) {
+	m := w.anyHeld(t)
+	if m == nil {
+		return
+	}
+	c := m.holder
+	if c.consuming {
+		c.consuming = false
+		w.q.Cancel(c.c)
+	}
+	w.check(t)
+	w.answer(c, Abandon, w.heldBy(c)...)
+	for range 2 {
+		w.check(t)
+		w.wait(t)
+	}
+	w.consume(t)
 }
 
 func (w *groupWorld) get(t *rapid.T) {

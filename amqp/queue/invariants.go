@@ -49,6 +49,7 @@ func (q *Queue) checkInvariants() {
 	cs := &q.consumers
 	for i, c := range cs.list {
 		q.assert(c.attached && c.place == i, "a consumer knows its place in the list")
+		q.assert(c.restraint == unrestrained || !c.waiting, "a restrained consumer is not served")
 		q.assert(!c.Exclusive || len(cs.list) == 1, "an exclusive consumer is alone")
 		q.assert(!c.waiting || !q.opts.SingleActive || c == cs.active, "only the active consumer is served")
 	}

@@ -40,16 +40,25 @@ func (q *Queue) Looping(limit uint32) (m *Peeked) {
 	}
 	q.callIfAlive(func() {
 		if s := q.suspect; !s.gone() && s.requeues > limit {
-			i := uint64(s.index)
-			m = &Peeked{Offset: s.blk.base + i, Priority: s.blk.subqueue.priority(), Redelivered: true, Failures: s.requeues}
+			m = s.blk.describe(s.index, s.requeues)
 		}
 	})
+	q.readLooping(m)
+	return m
+}
+
+// describe returns record i of b, which was requeued that often, without its content.
+func (b *memBlock) describe(i, requeues uint32) *Peeked {
+	return &Peeked{Offset: b.base + uint64(i), Priority: b.subqueue.priority(), Redelivered: true, Failures: requeues}
+}
+
+// readLooping sets m.Record if it can be read. m may be nil.
+func (q *Queue) readLooping(m *Peeked) {
 	if m == nil {
-		return nil
+		return
 	}
 	reader := blockReader{q, "a report on a loop"}
 	if r, err := reader.record(m.Offset); err == nil && r != nil {
 		m.Record = *r
 	}
-	return m
 }

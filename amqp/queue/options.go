@@ -145,6 +145,9 @@ type Features struct {
 	// CountsLikeRabbitMQ, if set, reports whether the delivery count of AMQP 1.0 leaves out the requeues
 	// that clients of other protocols ask for. It must not block.
 	CountsLikeRabbitMQ func() bool
+	// Isolates reports whether a message that keeps losing its consumers is delivered alone
+	// (isolation.go). Nil means no. It must not block.
+	Isolates func() bool
 	// Lingers reports whether writes that no client awaits may wait. Nil means no. It must not block.
 	Lingers func() bool
 }

@@ -102,6 +102,9 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 			a.More = q.backlog.readyN > 0 && !q.throttle.exhausted() &&
 				(!q.withholds() || q.backlog.deliverable()) &&
 				(cs.active == nil || cs.active == c && !cs.outranked)
+			if c != nil && c.restraint != unrestrained {
+				a.More = false
+			}
 			waits := q.backlog.withheld > 0
 			if q.groups != nil && c != nil && c.waiting && !q.stalled { // the ready messages are not for c
 				a.More, waits = false, waits || q.groups.awaitsAcks()

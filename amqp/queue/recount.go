@@ -22,6 +22,13 @@ func (q *Queue) queryRecount(r *enginev1.RecountRequest) (_ Answer, err error) {
 }
 
 func (q *Queue) recountAll(requeues []*enginev1.Requeue) {
+	var abandoned []Range
+	for _, v := range requeues {
+		if Outcome(v.Outcome) == Abandon {
+			abandoned = append(abandoned, Range{v.First, v.Last})
+		}
+	}
+	q.isolation.blame(abandoned)
 	for _, v := range requeues {
 		for _, live := range q.backlog.stillLive([]Range{{v.First, v.Last}}) {
 			for offset := live.First; offset <= live.Last; offset++ {

@@ -21,6 +21,9 @@ func (q *Queue) settle(s *Settlement) {
 		}
 		return
 	}
+	if s.Outcome == Abandon {
+		q.isolation.blame(s.Ranges)
+	}
 	n := 0
 	for _, r := range s.Ranges {
 		k := int(r.Last - r.First + 1)
@@ -62,6 +65,9 @@ func (q *Queue) settle(s *Settlement) {
 		}
 		if !c.attached && c.unacked == 0 {
 			delete(q.consumers.left, c)
+		}
+		if c.restraint != unrestrained && n > 0 {
+			q.isolation.settled(c)
 		}
 		q.consumers.makeReady(c)
 		if c == q.consumers.active && (!c.attached || q.consumers.outranked) && c.unacked == 0 && !q.waitsForLostConsumer(c) {
@@ -158,12 +164,15 @@ func (q *Queue) lenient() bool { return q.opts.Host.Lenient != nil && q.opts.Hos
 // countFailures counts an attempt of each record and requeues or delays it. It returns the
 // records that exceed the delivery limit instead.
 func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhausted []Range) {
-	now, retried, failed, before := q.opts.Now(), q.set.Retry.delays(how), q.set.fails(how), q.retries.count
+	now, retried, fails, before := q.opts.Now(), q.set.Retry.delays(how), q.set.fails(how), q.retries.count
+	lost := how == Abandon && q.isolation.applies()
 	for i := lo; i <= hi; i++ {
 		a := b.failures[i]
-		if failed || retried || q.opts.Replicated {
+		failed := fails && !(lost && q.isolation.spares(b.base+uint64(i), a))
+		if fails || retried || q.opts.Replicated {
 			a = a.next(failed)
 		}
+		a.lost = lost
 		b.setAttempts(i, a) // also if unchanged: the log keeps retry times only beside counts
 		switch at := b.deliveryTime(i, how); {
 		case failed && q.set.DeliveryLimit >= 0 && int64(a.failed) > q.set.DeliveryLimit:

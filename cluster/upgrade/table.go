@@ -72,6 +72,7 @@ const (
 	SmallFiles
 	DiskBallast
 	MemoryHigh
+	LoneAttempts
 )
 
 // Row describes a Change.
@@ -239,6 +240,9 @@ var table = [...]Row{
 	MemoryHigh: {Name: "memory-high", Release: meta.Release08,
 		NoObjects: "It depends on the cgroup of each node.",
 		Summary:   "A `memory.limit` in percent also heeds `memory.high` of the cgroup, such as systemd's `MemoryHigh`. That can lower the limit within seconds."},
+	LoneAttempts: {Name: "lone-attempts", Release: meta.Release08,
+		NoObjects: "It concerns only messages whose consumers are lost later.",
+		Summary:   "A message that has used over half of its delivery limit, and whose last consumer was lost, is delivered alone. A lost consumer counts against only one such message."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

@@ -384,6 +384,12 @@
     - subject: the default delivery limit of 20
       rabbitmq: counts `basic.nack` and `basic.recover`
       brokerd: 'counts them only in RabbitMQ mode, in a queue with a dead letter exchange. `x-delivery-count` and an explicit limit always do. With `queue.quorum_requeue: back`, a message that RabbitMQ would drop for them moves to the back'
+    - subject: a consumer is lost again and again
+      rabbitmq: all messages that it holds reach the delivery limit together
+      brokerd: 'beyond half of the limit they are [delivered alone](retries.md#a-message-that-crashes-its-consumer), so only the one that it fails on is discarded'
+    - subject: a consumer without a prefetch limit
+      rabbitmq: holds at most 2,000 messages
+      brokerd: has no such cap
     - subject: a server-named queue when the default type is `quorum`
       rabbitmq: '406'
       brokerd: created as a classic queue

@@ -43,6 +43,7 @@ func Run(t *testing.T, d Driver) {
 		{"acknowledgement timeout", frontend.Options{ConsumerTimeout: time.Millisecond}, ackTimeout},
 		{name: "panic", run: panics},
 		{name: "lease", run: lease},
+		{name: "crashing consumer", run: crashingConsumer},
 		{name: "delivery rate", run: deliveryRate},
 		{"client that does not read", frontend.Options{OutboxBytes: 64 << 10}, notReading},
 		{"large messages", tight(time.Hour), largeMessages},
