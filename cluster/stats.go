@@ -95,6 +95,27 @@ func (b *Broker) LoopingMessages(limit uint32) iter.Seq2[*meta.Queue, *queue.Pee
 	}
 }
 
+// CrashingMessage is the result of queue.Queue.Crashing.
+type CrashingMessage struct {
+	*queue.Peeked
+	Limit int64
+}
+
+// CrashingMessages yields the queues that this node leads and that have a message which ends their
+// consumers.
+func (b *Broker) CrashingMessages() iter.Seq2[*meta.Queue, CrashingMessage] {
+	return func(yield func(*meta.Queue, CrashingMessage) bool) {
+		for _, e := range b.engines.all() {
+			if e.stream != nil {
+				continue
+			}
+			if m, limit := e.queue.Crashing(); m != nil && !yield(e.def, CrashingMessage{m, limit}) {
+				return
+			}
+		}
+	}
+}
+
 // ExchangeTraffic counts the messages that this node's clients have published to an exchange.
 type ExchangeTraffic struct {
 	VHost, Name string // the name is empty for the default exchange

@@ -5,17 +5,25 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/shell"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// loops names, for each queue, a message that consumers have requeued more often than the default
-// delivery limit allows, and one that keeps returning through a retry queue.
+// loops names, for each queue, a message that ends its consumers, or else one that they have requeued
+// more often than the default delivery limit allows, and one that keeps returning through a retry queue.
 func (d *diagnosis) loops() {
+	named := map[uint64]bool{}
+	for q, m := range d.Broker.CrashingMessages() {
+		named[q.ID] = true
+		d.crashLoop(q, m)
+	}
 	for q, m := range d.Broker.LoopingMessages(policy.DefaultDeliveryLimit) {
-		d.requeueLoop(q, m)
+		if !named[q.ID] {
+			d.requeueLoop(q, m)
+		}
 	}
 	for q := range d.backlogs {
 		if stats, _ := d.Broker.QueueStats(q.ID); stats.Waits.Loop != nil {
@@ -24,15 +32,30 @@ func (d *diagnosis) loops() {
 	}
 }
 
-func (d *diagnosis) requeueLoop(q *meta.Queue, m *queue.Peeked) {
+// nameOf says which message of its queue m is.
+func nameOf(m *queue.Peeked) string {
 	name := fmt.Sprintf("the message at offset %d", m.Offset)
 	if p, err := wire.ParseProperties(m.Record.Properties); err == nil {
 		name += " " + marksOf(string(m.Record.RoutingKey), p.MessageID)
 	}
+	return name
+}
+
+func (d *diagnosis) crashLoop(q *meta.Queue, m cluster.CrashingMessage) {
+	d.found(warning, &adminv1.Finding{
+		Vhost: q.VHost, Object: q.Name,
+		Finding: fmt.Sprintf("a message of queue '%s' loops: the consumers that get it are lost before they settle it", q.Name),
+		Evidence: fmt.Sprintf("%s has failed %d times and is now delivered alone; the queue discards it at failure %d",
+			nameOf(m.Peeked), m.Failures, m.Limit+1),
+		Remedy: fmt.Sprintf("to keep it, pause the queue, move the message to another queue (%s), and resume", shell.Help("messages move")),
+	})
+}
+
+func (d *diagnosis) requeueLoop(q *meta.Queue, m *queue.Peeked) {
 	d.found(warning, &adminv1.Finding{
 		Vhost: q.VHost, Object: q.Name,
 		Finding:  fmt.Sprintf("a message of queue '%s' loops: consumers requeue it again and again", q.Name),
-		Evidence: fmt.Sprintf("%s was requeued %d times", name, m.Failures),
+		Evidence: fmt.Sprintf("%s was requeued %d times", nameOf(m), m.Failures),
 		Remedy: fmt.Sprintf("reject it without requeue, or set delivery-limit and dead-letter-exchange by a policy (%s), "+
 			"and check that they apply (%s)", shell.Help("policies set"), shell.Offer(d.ClusterID, "policies effective", q.Name).In(q.VHost)),
 		Changes: d.causes.ofSettings(q.VHost, q.Name, requeueKeys).texts(),
