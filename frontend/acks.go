@@ -152,10 +152,12 @@ func (d *Deliveries) release(n int) []*Consumer {
 	if len(d.held) == 0 {
 		d.unacked.compact()
 	}
+	wake := d.limiter.release(n)
+	d.watchClaims()
 	if d.leases != nil {
-		return append(d.limiter.release(n), d.leases.freed()...)
+		return append(wake, d.leases.freed()...)
 	}
-	return d.limiter.release(n)
+	return wake
 }
 
 // joinable is the number of recent settlements that add searches.

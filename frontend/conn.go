@@ -87,6 +87,8 @@ type Conn struct {
 	pacer    readPacer
 	errands  *errands // nil until RunErrand
 
+	outboxLine *outboxLine // nil until the outbox refuses a consumer; guarded by its lock
+
 	// These are safe for concurrent use.
 	flow          flow
 	rights        rights

@@ -33,6 +33,7 @@ type Consumer struct {
 	every     time.Duration // interval of timeout checks; guarded by del.mu
 	announced bool          // Sender.Started was called or is not wanted; guarded by del.mu
 	place     place         // in the channel's limiter; guarded by del.mu
+	ticket    Ticket        // in the outboxLine; guarded by the outbox's lock
 	arguments []byte        // Subscription.Arguments, encoded
 	charged   int           // bytes beside cost.Consumer
 
@@ -60,23 +61,24 @@ func (c *Consumer) Reserve(from *queue.Consumer, n int) int {
 	if c.Gate != nil {
 		n = c.Gate.Reserve(n)
 	}
-	c.del.mu.Lock()
+	d, allowed := c.del, n
+	var granted int
+	var wake []*Consumer
+	d.mu.Lock()
 	if c.NoAck {
-		defer c.del.mu.Unlock()
-		return c.del.limiter.pass(c, n)
+		granted, wake = d.limiter.pass(c, n)
+	} else {
+		if d.leases != nil {
+			allowed = d.leases.allow(c, n)
+		}
+		granted, wake = d.limiter.reserve(c, allowed)
 	}
-	allowed := n
-	if l := c.del.leases; l != nil {
-		allowed = l.allow(c, n)
-	}
-	granted, again := c.del.limiter.reserve(c, allowed)
-	c.del.mu.Unlock()
+	d.watchClaims()
+	d.mu.Unlock()
 	if allowed < n && c.Gate != nil {
 		c.Gate.Unreserve(n - allowed)
 	}
-	if again {
-		c.Wake()
-	}
+	wakeAll(wake)
 	return granted
 }
 
@@ -90,6 +92,7 @@ func (c *Consumer) Unreserve(_ *queue.Consumer, n int) {
 	}
 	c.del.mu.Lock()
 	wake := c.del.limiter.release(n)
+	c.del.watchClaims()
 	c.del.mu.Unlock()
 	wakeAll(wake)
 }
@@ -208,6 +211,7 @@ func (d *Deliveries) SetPrefetch(count uint16, global bool, answer func()) {
 	d.mu.Lock()
 	if global {
 		wake = d.limiter.set(int(count))
+		d.watchClaims()
 	} else {
 		d.prefetch = int(count)
 	}

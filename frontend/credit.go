@@ -46,6 +46,10 @@ func (d *Deliveries) Pending(tag string) (bool, error) {
 	if c == nil {
 		return false, nil
 	}
+	return c.pending()
+}
+
+func (c *Consumer) pending() (bool, error) {
 	h, attached := c.handle, &c.Consumer
 	if r, ok := h.(*streamReader); ok {
 		h, attached = r.Handle, &r.cursor

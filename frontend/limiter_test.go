@@ -8,7 +8,7 @@ import (
 )
 
 // TestLimiterModel plays queues with a backlog that share a limit: the limit is never passed, and
-// whenever there is room all that was refused is woken.
+// nobody waits while there is room that no woken consumer has claimed.
 func TestLimiterModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.IntRange(0, 20).Draw(t, "limit")
@@ -31,19 +31,16 @@ func TestLimiterModel(t *testing.T) {
 				c := due[i]
 				due = slices.Delete(due, i, i+1)
 				n := rapid.IntRange(1, 30).Draw(t, "want")
-				granted, again := l.reserve(c, n)
+				granted, wake := l.reserve(c, n)
+				due = append(due, wake...)
 				if granted < 0 || granted > n || limit == 0 && granted < n {
 					t.Fatalf("%d of %d granted", granted, n)
 				}
 				used += granted
 				got[c] += granted
 				switch {
-				case limit > 0 && used > limit:
-					t.Fatalf("%d of %d used", used, limit)
-				case again && (granted == n || used == limit):
-					t.Fatalf("%d of %d granted, %d of %d used, and told to come again", granted, n, used, limit)
-				case again:
-					due = append(due, c)
+				case limit > 0 && used+l.claimed > limit:
+					t.Fatalf("%d of %d used, and %d claimed", used, limit, l.claimed)
 				case rapid.Bool().Draw(t, "unreserve"):
 					k := rapid.IntRange(0, granted).Draw(t, "given back")
 					got[c] -= k
@@ -57,8 +54,13 @@ func TestLimiterModel(t *testing.T) {
 				limit = rapid.IntRange(max(used, 1), used+20).Draw(t, "limit")
 				due = append(due, l.set(limit)...)
 			}
-			if len(l.held) > 0 && (l.limit == 0 || l.used < l.limit) {
-				t.Fatalf("%d consumers wait with %d of %d used", len(l.held), l.used, l.limit)
+			if len(l.line) > 0 && (l.limit == 0 || l.room() > 0) {
+				t.Fatalf("%d consumers wait with %d of %d used", len(l.line), l.used, l.limit)
+			}
+			for c := range l.claimants {
+				if !slices.Contains(due, c) {
+					t.Fatal("a consumer has a claim, and was not woken")
+				}
 			}
 		}
 	})
@@ -68,28 +70,28 @@ func TestLimiterModel(t *testing.T) {
 func TestLimiterWithoutAcks(t *testing.T) {
 	l := &limiter{}
 	acks, none := &Consumer{}, &Consumer{}
-	if n := l.pass(none, 100); n != 100 {
+	if n, _ := l.pass(none, 100); n != 100 {
 		t.Errorf("%d of 100 granted without a limit", n)
 	}
 	l.set(2)
 	l.reserve(acks, 1)
-	if n := l.pass(none, 100); n != 100 || l.used != 1 {
+	if n, _ := l.pass(none, 100); n != 100 || l.used != 1 {
 		t.Errorf("%d of 100 granted below the limit, %d used", n, l.used)
 	}
 	l.reserve(acks, 1)
-	if n := l.pass(none, 100); n != 0 {
+	if n, _ := l.pass(none, 100); n != 0 {
 		t.Errorf("%d granted when the limit is used up", n)
 	}
 	if woken := l.release(1); !slices.Equal(woken, []*Consumer{none}) {
 		t.Errorf("woken: %v", woken)
 	}
-	if n := l.pass(none, 100); n != 100 {
+	if n, _ := l.pass(none, 100); n != 100 {
 		t.Errorf("%d of 100 granted when there is room again", n)
 	}
 }
 
 // TestLimiterIsFair has consumers of several queues share a limit while one message at a time is
-// acknowledged.
+// acknowledged. One queue is always the first to ask.
 func TestLimiterIsFair(t *testing.T) {
 	const rounds = 20_000
 	l := &limiter{limit: 3}
@@ -99,14 +101,11 @@ func TestLimiterIsFair(t *testing.T) {
 	for range rounds {
 		for len(due) > 0 {
 			c := due[0]
-			due = due[1:]
-			n, again := l.reserve(c, 1000)
+			n, wake := l.reserve(c, 1000)
 			got[c] += n
-			if again {
-				due = append(due, c)
-			}
+			due = append(due[1:], wake...)
 		}
-		due = l.release(1)
+		due = append([]*Consumer{consumers[0]}, l.release(1)...)
 	}
 	for i, c := range consumers {
 		if n := got[c]; n < rounds/8 {

@@ -48,7 +48,7 @@ func (c *Consumer) admit(from *queue.Consumer) bool {
 	conn := c.del.c
 	switch {
 	case conn.hasOutputRoom() || !conn.heedsShares():
-		return conn.Out.Admit(c)
+		return c.admitToOutbox()
 	case from.ExpectsLarge():
 		conn.srv.output.add(c)
 		return false

@@ -30,11 +30,12 @@ type outbound struct {
 
 	// The outbox guards the rest.
 	count, credit uint32
-	reserved      int           // the part of credit that a queue is about to use
-	drain         bool          // as the client last said
-	draining      bool          // the client waits to hear that the credit is used up
-	flows         uint32        // counts the client's grants
-	nudge         chan struct{} // wakes the goroutine in pump; nil if there is none
+	reserved      int             // the part of credit that a queue is about to use
+	ticket        frontend.Ticket // for the session's window
+	drain         bool            // as the client last said
+	draining      bool            // the client waits to hear that the credit is used up
+	flows         uint32          // counts the client's grants
+	nudge         chan struct{}   // wakes the goroutine in pump; nil if there is none
 	// waiting counts its frames in the session's backlog. A flow or a detach must follow them.
 	waiting  int
 	flowDue  bool
@@ -113,7 +114,11 @@ func (o *outbound) room(n int) int {
 	}
 	w, granted := &o.s.window, min(int64(n), max(0, int64(o.credit)-int64(o.reserved)))
 	w.starved = w.starved || granted > int64(w.room)
-	return int(min(granted, int64(w.room)))
+	if granted == 0 || !w.turns.Admit(&o.ticket, w.room > 0) {
+		return 0
+	}
+	// A turn beyond the window waits in the backlog, and so is the first to use the next window.
+	return int(min(granted, int64(cmp.Or(w.room, w.reopened))))
 }
 
 // Reserve implements frontend.Gate.

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
@@ -27,9 +28,12 @@ type window struct {
 	outgoing       uint32 // id of the next transfer
 	room           uint32 // transfers that the client accepts; 0 while there is a backlog
 	starved        bool   // a link has found too little room
+	reopened       uint32 // room when starved links were last woken
 	deliveries     uint64 // the last delivery tag
-	// backlog holds the frames of messages for which the room did not suffice. No link reserves
-	// credit while there are any, or while those of all sessions exceed conn.maxBuffered.
+	turns          frontend.Turns
+	// backlog holds the frames of messages for which the room did not suffice. While there are any,
+	// a link reserves credit only by turns, and none does while those of all sessions exceed
+	// conn.maxBuffered.
 	backlog []waitingFrame
 }
 
@@ -100,9 +104,22 @@ func (s *session) updateWindow(f *wire10.Flow) {
 		next.of.answer()
 	}
 	if w.starved && w.room > 0 {
-		w.starved = false
-		s.wakeLinks()
+		s.reopenWindow()
 	}
+}
+
+// reopenWindow wakes the links after some have found too little room. The outbox is locked.
+func (s *session) reopenWindow() {
+	w := &s.window
+	w.starved, w.reopened = false, w.room
+	tickets := make([]*frontend.Ticket, 0, 8)
+	for _, l := range s.links {
+		if l.out != nil {
+			tickets = append(tickets, &l.out.ticket)
+		}
+	}
+	w.turns.Reopen(tickets)
+	s.wakeLinks()
 }
 
 func (s *session) wakeLinks() {

@@ -41,6 +41,7 @@ type cleanSession struct {
 	subscriber *pubsub.Subscriber
 	closed     bool   // guarded by the outbox's lock
 	sent, qos0 uint64 // deliveries since the last Flush
+	waived     bool   // since the last Flush; see waiveOwed
 }
 
 // newCleanSession returns a session that ends with its connection.
@@ -94,6 +95,8 @@ func (s *cleanSession) Deliver(records, tail []byte) (rest []byte) {
 	c := s.conn
 	c.Out.Lock()
 	defer c.Out.UnlockForFlush()
+	c.window.contested = false
+	defer s.waiveOwed()
 	if s.closed || !c.admit(s.subscriber) || !c.Out.AdmitUpTo(cleanOutput, s.subscriber) {
 		return records
 	}
@@ -119,7 +122,11 @@ func (s *cleanSession) Deliver(records, tail []byte) (rest []byte) {
 		}
 		if wanted {
 			// Subscription identifiers can make a packet far larger than its record.
-			if !c.Out.AdmitUpTo(4*cleanOutput, s.subscriber) || !c.deliver(&m, d, s.subscriber) {
+			if !c.Out.AdmitUpTo(4*cleanOutput, s.subscriber) {
+				break
+			}
+			if !c.deliver(&m, d, s.subscriber) {
+				c.window.contested = true
 				break
 			}
 			if s.sent++; d.qos == 0 {
@@ -131,10 +138,21 @@ func (s *cleanSession) Deliver(records, tail []byte) (rest []byte) {
 	return records
 }
 
+// waiveOwed gives up the places that the feed keeps free, unless the session still waits for one.
+func (s *cleanSession) waiveOwed() {
+	if w := &s.conn.window; !w.contested && w.owed > 0 {
+		w.owed, s.waived = 0, true
+	}
+}
+
 // Flush implements pubsub.Receiver.
 func (s *cleanSession) Flush() {
 	s.conn.CountDirect(msgstat.Counts{msgstat.Delivered: s.sent - s.qos0, msgstat.DeliveredNoAck: s.qos0})
 	s.sent, s.qos0 = 0, 0
+	if s.waived {
+		s.waived = false
+		s.conn.wake()
+	}
 	s.conn.Out.Flush(true)
 }
 

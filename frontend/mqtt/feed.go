@@ -39,6 +39,7 @@ type feed struct {
 	matched  int       // line[:matched] have their delivery
 	bytes    int       // in line
 	stalled  []*source // wait for bytes to fall
+	turns    frontend.Turns
 	flights  map[uint16]*flight
 	lastID   uint16   // see freeID
 	finished []uint64 // delivery tags to acknowledge
@@ -51,9 +52,10 @@ type feed struct {
 type source struct {
 	feed   *feed
 	queue  string
-	own    bool          // the session's main queue
-	handle queue.Handle  // set by the first delivery; guarded like shared
-	shared *subscription // guarded by the outbox's lock
+	own    bool            // the session's main queue
+	handle queue.Handle    // set by the first delivery; guarded like shared
+	shared *subscription   // guarded by the outbox's lock
+	ticket frontend.Ticket // for the line; guarded like shared
 }
 
 // flight is a message from its delivery by the queue until the client's last acknowledgement.
@@ -117,7 +119,7 @@ func (s *source) Reserve(n int) int {
 	f := s.feed
 	f.conn.Out.Lock()
 	defer f.conn.Out.UnlockForFlush()
-	if f.running && f.bytes < maxLine {
+	if f.running && f.turns.Admit(&s.ticket, f.bytes < maxLine) {
 		return n
 	}
 	if !slices.Contains(f.stalled, s) {
@@ -285,7 +287,7 @@ func (f *feed) send(m *flight) bool {
 	}
 	var r block.Record
 	var message convert.MQTTMessage
-	if m.stage == stageUnsaved || !f.read(m, &r, &message) || m.qos > 0 && f.conn.window.reserve(f, 1) == 0 {
+	if m.stage == stageUnsaved || !f.read(m, &r, &message) || m.qos > 0 && !f.conn.window.reserve(f) {
 		return false
 	}
 	m.counted = m.qos > 0
@@ -367,8 +369,13 @@ func (f *feed) tend() {
 	defer f.settling.Unlock()
 	f.conn.Out.Lock()
 	var woken []*source
-	if f.bytes < maxLine {
+	if f.bytes < maxLine && len(f.stalled) > 0 {
 		woken, f.stalled = f.stalled, nil
+		tickets := make([]*frontend.Ticket, 0, 8)
+		for _, s := range woken {
+			tickets = append(tickets, &s.ticket)
+		}
+		f.turns.Reopen(tickets)
 	}
 	tags, unsent := f.finished, f.unsent
 	f.finished, f.unsent, f.tending = nil, nil, false

@@ -16,21 +16,29 @@ type window struct {
 	size, used int
 	waiting    []transport.Waker // for conn.wake
 
+	// contested is set from when a clean session's own subscriptions find no place until they try
+	// again. The feed sees free places first, so for each that it takes meanwhile it owes them one.
+	contested bool
+	owed      int
+
 	// awaited holds the packet that each delivery of conn.deliver waits for, or 0 when it is
 	// complete. Packet ids count up from first+1 at awaited[head], and wrap below firstSharedID.
 	awaited     []wiremqtt.Type
 	head, first int
 }
 
-// reserve takes up to n places and returns their number. If that is less than n, the reader wakes w
-// after acknowledgements.
-func (f *window) reserve(w transport.Waker, n int) int {
-	if free := max(0, f.size-f.used); n > free {
-		n = free
+// reserve takes a place for a delivery from a queue. If there is none, the reader wakes w after
+// acknowledgements.
+func (f *window) reserve(w transport.Waker) bool {
+	if f.size-f.used <= f.owed {
 		f.wait(w)
+		return false
 	}
-	f.used += n
-	return n
+	f.used++
+	if f.contested {
+		f.owed++
+	}
+	return true
 }
 
 // unreserve frees n places. A caller other than the reader must call conn.wake afterwards.
@@ -54,6 +62,7 @@ func (f *window) nextID() uint16 {
 // open records a delivery with nextID.
 func (f *window) open(qos uint8) {
 	f.used++
+	f.owed = max(0, f.owed-1)
 	f.awaited = append(f.awaited, wiremqtt.TypePublish+wiremqtt.Type(qos)) // PUBACK or PUBREC
 }
 

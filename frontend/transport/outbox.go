@@ -195,15 +195,21 @@ func (o *Outbox) AdmitUpTo(limit int, w Waker) bool {
 	if o.pending < min(limit, o.limit) && !o.stopped {
 		return true
 	}
-	o.held = append(o.held, w)
+	o.Await(w)
 	return false
 }
+
+// Full is the opposite of HasRoom. The outbox must be locked.
+func (o *Outbox) Full() bool { return o.pending >= o.limit }
+
+// Await has w woken when a full outbox has room again. The outbox must be locked.
+func (o *Outbox) Await(w Waker) { o.held = append(o.held, w) }
 
 // HasRoom reports whether less than the limit waits to be written.
 func (o *Outbox) HasRoom() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.pending < o.limit
+	return !o.Full()
 }
 
 // WaitForRoom blocks until HasRoom, or returns false when interrupt is closed. Protocols call it
