@@ -51,9 +51,10 @@ type Conn struct {
 	// accordingly. Client.Parse sets it to read a large body without a copy.
 	Direct []byte
 
-	// MaxSilence, if set before StartMonitor, replaces the two intervals for which the client may be
-	// silent. The connection then ends with ErrSilent, so that the protocol can say why.
-	MaxSilence time.Duration
+	// TellsOfSilence, if set before StartMonitor, ends a silent connection with ErrSilent, so that
+	// the protocol can say why. Otherwise the socket is only closed.
+	TellsOfSilence bool
+	maxSilence     time.Duration // see StartMonitor
 
 	// Paced is set in the handshake by a protocol that tells its client to pause during an alarm.
 	// The reader then goes on.
@@ -132,7 +133,7 @@ var (
 	ErrClosedByClient = errors.New("closed by client")
 	// ErrWrongProtocol is the cause of a connection whose client speaks another protocol.
 	ErrWrongProtocol = errors.New("unsupported protocol")
-	// ErrSilent is the cause of a connection that has exceeded Conn.MaxSilence.
+	// ErrSilent is the cause of a connection whose client is silent; see Conn.TellsOfSilence.
 	ErrSilent = errors.New("the client has sent nothing within its keep-alive time")
 	// ErrEnding is returned for work that End has interrupted. Conn.Cause tells why.
 	ErrEnding = errors.New("connection is ending")

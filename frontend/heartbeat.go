@@ -15,11 +15,17 @@ const idleCheck = 30 * time.Second
 // connection then gets to read what has arrived meanwhile.
 const catchUp = time.Second
 
+// SilentIntervals is for how many heartbeat intervals a client may be silent. RabbitMQ looks once in
+// each interval, and so drops a client after two to three. A new connection gets nearly three, and
+// workers that block their connection during a job have come to rely on that.
+const SilentIntervals = 3
+
 // StartMonitor starts watching the connection with the negotiated heartbeat interval, 0 for none.
-// An idle connection gets a heartbeat every half interval. The connection is dropped after two
-// intervals of silence, or when it is frozen. The monitor is a timer, so it costs no goroutine.
-func (c *Conn) StartMonitor(heartbeat time.Duration) {
-	c.Heartbeat = heartbeat
+// An idle connection gets a heartbeat every half interval. The connection is dropped when it is
+// frozen, or when the client has been silent for maxSilence, unless that or the interval is 0. The
+// monitor is a timer, so it costs no goroutine.
+func (c *Conn) StartMonitor(heartbeat, maxSilence time.Duration) {
+	c.Heartbeat, c.maxSilence = heartbeat, maxSilence
 	tick := idleCheck
 	if c.Heartbeat > 0 {
 		tick = c.Heartbeat / 2
@@ -55,19 +61,18 @@ func (c *Conn) check(tick time.Duration) {
 		c.abortFor(errNotReading)
 		return
 	}
+	next := tick
 	if c.Heartbeat > 0 {
 		if c.paused.Load() > 0 {
 			// the server is not reading, so silence means nothing
 			c.lastRead.Store(clock.Steady(now))
 		}
-		if silent := time.Duration(clock.Steady(now) - c.lastRead.Load()); c.MaxSilence > 0 {
-			if tick = min(tick, c.MaxSilence-silent); tick <= 0 {
-				c.End(ErrSilent)
-				return
-			}
-		} else if silent > 2*c.Heartbeat {
-			c.Log.Warn("missed heartbeats from client", "timeout", 2*c.Heartbeat)
-			c.abortFor(errMissedHeartbeats)
+		if c.maxSilence > 0 {
+			silent := time.Duration(clock.Steady(now) - c.lastRead.Load())
+			next = min(tick, c.maxSilence-silent)
+		}
+		if next <= 0 {
+			c.dropSilent()
 			return
 		}
 		// Timers are late rather than early, so a heartbeat written by the last check is a bit less
@@ -79,9 +84,18 @@ func (c *Conn) check(tick time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.monitor != nil {
-		c.checkDue = clock.Steady(now.Add(tick))
-		c.monitor.Reset(tick)
+		c.checkDue = clock.Steady(now.Add(next))
+		c.monitor.Reset(next)
 	}
+}
+
+func (c *Conn) dropSilent() {
+	if c.TellsOfSilence {
+		c.End(ErrSilent)
+		return
+	}
+	c.Log.Warn("missed heartbeats from client", "timeout", c.maxSilence)
+	c.abortFor(errMissedHeartbeats)
 }
 
 // frozen reports whether the client has read nothing for Options.StallTimeout, and is to be dropped

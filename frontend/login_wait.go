@@ -46,6 +46,14 @@ func (c *Conn) excuse(waited time.Duration) {
 	}
 }
 
+// RestartHandshake gives the client the whole Options.HandshakeTimeout again if LikeRabbitMQ. It
+// follows each step of a handshake after which RabbitMQ starts a new timer.
+func (c *Conn) RestartHandshake() {
+	if c.LikeRabbitMQ() {
+		c.excuse(max(0, time.Since(c.born)-c.excused))
+	}
+}
+
 // tookTurn follows the wait of a TLS handshake for a processor. It spares the node the work for a
 // client that has left, because the retries of impatient clients would otherwise keep the line growing.
 func (c *Conn) tookTurn(waited time.Duration) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // handshake runs the PROXY, TLS and protocol handshakes within Options.HandshakeTimeout.
@@ -26,9 +27,13 @@ func (c *Conn) handshake() error {
 	if err := c.HandshakeTLS(c.opts.HandshakeTimeout, c.interrupt, c.tookTurn); err != nil {
 		return err
 	}
+	if c.TLS != nil {
+		c.RestartHandshake()
+	}
 	if err := c.client.Handshake(); err != nil {
 		return err
 	}
+	c.lastRead.Store(clock.Steady(time.Now())) // the reads of a handshake do not set it
 	if err := c.opened(); err != nil {
 		return err
 	}

@@ -264,7 +264,7 @@ func TestBlockedFloodKeepsItsConnection(t *testing.T) {
 	offered := make(chan func(), 1)
 	go func() { offered <- ch.offer("", "q", strings.Repeat("x", 100_000), 100) }()
 	awaitBlocking(t, notices, "block-publish: queue 'q' in vhost '/' is full")
-	time.Sleep(1700 * time.Millisecond) // with the second before the notice, past the heartbeat timeout
+	time.Sleep(2300 * time.Millisecond) // with the second before the notice, past the heartbeat timeout
 	if _, bytes := n.Server().Held(); bytes > 2<<20 {
 		t.Errorf("the node holds %d bytes", bytes)
 	}

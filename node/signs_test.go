@@ -117,7 +117,7 @@ func TestAQueueSaysWhyItsConsumersLeft(t *testing.T) {
 		if len(r.GetDepartures()) > 0 {
 			t.Errorf("a stranger to the vhost sees %v", r)
 		}
-		time.Sleep(3 * time.Minute)
+		time.Sleep(4 * time.Minute)
 		expectWarnings(t, c.Nodes[1])
 		orPanic(ch.QueueDelete("jobs", false, false, false))
 		ch.declare("jobs", nil)

@@ -14,7 +14,7 @@ const (
 	timeoutsShown = 10 * time.Minute
 	// dropShown is the least time for which a dropped consumer is reported. With the usual heartbeats,
 	// the next worker that blocks on the same job is dropped within it.
-	dropShown = 3 * time.Minute
+	dropShown = 4 * time.Minute
 	// manyDrops is the number from which consumers are reported that held no messages.
 	manyDrops = 3
 )

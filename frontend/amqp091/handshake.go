@@ -184,7 +184,8 @@ func (c *conn) tune() error {
 		return err
 	}
 	c.ChannelMax, c.FrameMax = m.ChannelMax, m.FrameMax
-	c.StartMonitor(time.Duration(m.Heartbeat) * time.Second)
+	heartbeat := time.Duration(m.Heartbeat) * time.Second
+	c.StartMonitor(heartbeat, frontend.SilentIntervals*heartbeat)
 	return nil
 }
 

@@ -192,7 +192,9 @@ func (c *conn) open(login *wire10.SASLInit) error {
 	if err := c.EnableEnvelopes(); err != nil {
 		return failure(notAllowed, "AMQP 1.0 is not available yet: %v", err)
 	}
-	c.StartMonitor(min(cmp.Or(idle, c.opts.Heartbeat), cmp.Or(c.opts.Heartbeat, idle)))
+	// The client's idle time-out says how often it wants to hear from the server, not the reverse.
+	interval := min(cmp.Or(idle, c.opts.Heartbeat), cmp.Or(c.opts.Heartbeat, idle))
+	c.StartMonitor(interval, frontend.SilentIntervals*c.opts.Heartbeat)
 	return nil
 }
 

@@ -80,10 +80,19 @@ func (c *conn) Handshake() error {
 	})
 	c.Require(c.checkSubscriptions, c.End)
 	err = s.start()
-	c.MaxSilence = keepAlive * 3 / 2
-	c.StartMonitor(keepAlive)
+	c.TellsOfSilence = true
+	c.StartMonitor(keepAlive, c.silenceFor(keepAlive))
 	c.ExpectIdle()
 	return err
+}
+
+// silenceFor returns how long the client may be silent. The standard demands one and a half intervals
+// (MQTT-3.1.2-22). RabbitMQ looks twice in that time, and so notices up to half of it later.
+func (c *conn) silenceFor(keepAlive time.Duration) time.Duration {
+	if c.LikeRabbitMQ() {
+		return keepAlive * 9 / 4
+	}
+	return keepAlive * 3 / 2
 }
 
 // readConnect waits for the CONNECT. m points into a copy, so that the clients of a reconnect storm

@@ -74,7 +74,7 @@ func (c *conn) connect() error {
 	if err := c.loginEitherWay(); err != nil {
 		return err
 	}
-	c.StartMonitor(receive)
+	c.StartMonitor(receive, frontend.SilentIntervals*receive)
 	if err := c.open(c.vhostName()); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"runtime"
 	"slices"
 	"strconv"
@@ -49,6 +50,7 @@ func (c *conn) Handshake() error {
 				return cmp.Or(malformed(&f), err)
 			}
 			f = ws.Frame{}
+			c.RestartHandshake()
 		case f.Key == ws.Close:
 			return c.closeRequested(&f)
 		case !step.optional:
@@ -175,7 +177,8 @@ func (c *conn) updateSecret(f *ws.Frame) error {
 func (c *conn) tune(f *ws.Frame) error {
 	limit := c.protocol.opts.FrameMax
 	c.FrameMax = min(cmp.Or(f.Uint32(), limit), limit)
-	c.StartMonitor(time.Duration(f.Uint32()) * time.Second)
+	heartbeat := time.Duration(f.Uint32()) * time.Second
+	c.StartMonitor(heartbeat, frontend.SilentIntervals*min(heartbeat, math.MaxInt64/frontend.SilentIntervals))
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// A silent client gets heartbeats, and is dropped after two intervals.
+// A silent client gets heartbeats, and is dropped after three intervals.
 func TestHeartbeats(t *testing.T) {
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
@@ -23,8 +23,8 @@ func TestHeartbeats(t *testing.T) {
 		c.Shake(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: 1}, nil)
 		began := time.Now()
 		got, _ := io.ReadAll(c.Conn) // a reset ends it too
-		if silent := time.Since(began); silent < 2*time.Second || silent > 3*time.Second {
-			t.Errorf("dropped after %v, want two or three seconds", silent)
+		if silent := time.Since(began); silent != 3*time.Second {
+			t.Errorf("dropped after %v, want three seconds", silent)
 		}
 		if !bytes.HasPrefix(got, wire.AppendHeartbeat(wire.AppendHeartbeat(nil))) {
 			t.Errorf("got %x, want at least two heartbeats", got)

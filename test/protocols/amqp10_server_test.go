@@ -1,7 +1,6 @@
 package protocols
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -60,19 +59,6 @@ func TestAlarmStopsOnlyTransfers(t *testing.T) {
 		must(c.Next())
 	}
 	testwait.Until(t, "all messages", func() bool { return server.Stats().Messages[msgstat.Published] == 101 })
-}
-
-// TestAMQP10Heartbeats has a client ask for heartbeats, and send none.
-func TestAMQP10Heartbeats(t *testing.T) {
-	t.Parallel()
-	_, address := listen(t)
-	login, _, _ := bytes.Cut(test10.Handshake("guest"), []byte(wire10.HeaderAMQP))
-	// A timer that is late drops the client before its first heartbeat.
-	testwait.Until(t, "a heartbeat before the end", func() bool {
-		c := test10.Client{Conn: must(net.Dial("tcp", address)), Out: (&wire10.Open{FrameMax: 512, IdleTimeout: 100}).Append(append(login, wire10.HeaderAMQP...), 0)}
-		defer c.Close()
-		return c.Flush() == nil && bytes.HasSuffix(must(io.ReadAll(c.Conn)), []byte(wire10.Heartbeat))
-	})
 }
 
 // FuzzSession checks that no frames crash the server or leave anything open.
