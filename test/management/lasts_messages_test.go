@@ -8,6 +8,8 @@ import (
 
 	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // engineBookkeeping are the messageFields that hold no state of a message, or only a derived one.
@@ -82,6 +84,14 @@ var lastingStates = []specimen{
 	{title: "deliveries that count for a limit", fates: likeHistory, types: queueTypes,
 		covers: "memBlock: failures attempts: failed SavedRun: Failures",
 		set:    requeuedOnce(amqp.Table{"x-delivery-limit": 5}), now: countedOnce},
+	{title: "that a message is to be delivered alone", types: queueTypes, covers: "attempts: lost",
+		fates: likeHistory.but(oneMoreTry, "backup", "switchover", "rescue", "hand back", "rejoin"),
+		set: func(s *site, name, kind string) {
+			s.declare(name, kind, amqp.Table{"x-delivery-limit": 1})
+			s.put(name, "1", "2")
+			s.consumeAndLeave(name)
+		},
+		now: func(s *site, name string) bool { return s.consumeAndLeave(name) == 1 }},
 	{title: "other deliveries of a quorum queue", fates: likeHistory.but(notForClassic, "conversion"), types: onlyQuorum,
 		covers: "attempts: free SavedRun: Returns", set: requeuedOnce(amqp.Table{"x-delivery-limit": -1}), now: countedOnce},
 	{title: "`delivery-count` of AMQP 1.0", fates: likeHistory, types: queueTypes, covers: "attempts: correction SavedRun: Correction",
@@ -176,6 +186,22 @@ func requeuedOnce(args amqp.Table) func(s *site, name, kind string) {
 // yields empties a queue, and reports whether it had these bodies.
 func yields(bodies ...string) func(s *site, name string) bool {
 	return func(s *site, name string) bool { return slices.Equal(s.take(name, 0, ""), bodies) }
+}
+
+// consumeAndLeave returns how many messages a consumer without a prefetch limit gets. It settles none.
+// Meanwhile the site has the newest behaviour, unlike the one that prepareSpecimens sets.
+func (s *site) consumeAndLeave(name string) int {
+	defer s.propose(meta.SetBehaviour{Release: s.state().Behaviour()})
+	s.propose(meta.SetBehaviour{Release: meta.NewestRelease})
+	conn, err := s.DialAMQP(s.Nodes[0].URL())
+	s.must(err)
+	defer settle()
+	defer conn.Close()
+	ch, err := conn.Channel()
+	s.must(err)
+	s.ok(ch.Consume(name, "", false, false, false, false, nil))
+	settle()
+	return s.counts(s.state().Queue("/", name)).Unacked
 }
 
 func holdsOne(s *site, name string) bool { return s.counts(s.state().Queue("/", name)).Ready == 1 }

@@ -32,6 +32,7 @@ const (
 	secondTry      fate = "Undo restores a message as it has entered the queue, for a new start."
 	mayBeSeen      fate = "A consumer may have seen the message, so it is marked as redelivered."
 	publishOrder   fate = "Messages are appended in the order of their publication."
+	oneMoreTry     fate = "The next lost consumer marks it again, and uses up no retry if it has held other messages too."
 	notInQueue     fate = "They are not in their queue yet. A backup and `rejoin` warn of them."
 	notForClassic  fate = "A classic queue has no such state."
 )
