@@ -246,6 +246,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Gate: n.gate.learnRole,
 		Meta: meta.Options{
 			Dir:             metadataDir(n.dir.Path()),
+			HistoryBytes:    cfg.Memory.Limit / 64,
 			DefaultVHost:    cfg.DefaultVHost,
 			DefaultUser:     cfg.DefaultUser,
 			DefaultPassword: cfg.DefaultPass,

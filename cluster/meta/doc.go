@@ -11,7 +11,7 @@
 // [Group.Propose] takes a [Command] and returns once it is committed and applied on this node.
 // Concurrent commands share a log entry, so a thousand simultaneous declarations cost a few syncs.
 // Options.OnApply receives each new State and its [Change] list before readers and proposers see
-// it; the routing tables are updated there.
+// it; the routing tables are updated there. [Group.Revisions] has the latest changes of the topology.
 //
 // Callers may use any member. Followers forward commands, reads and membership changes through
 // Options.Forward to the leader's [Group.HandleForward]. A command that certainly had no effect is

@@ -40,6 +40,7 @@ type fsm struct {
 	onApply   func(old, new *State, changes []Change)
 	state     atomic.Pointer[State]
 	waiters   indexWaiters
+	history   history
 	ledger    *ledger      // may be nil
 	node      string       // this member's id
 	entries   *raftlag.Log // tells which entries are synced; all are unless the member runs
@@ -73,6 +74,7 @@ func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *
 		stopped: make(chan struct{}), limits: usualCompaction, entries: raftlag.New(raftlag.Options{}),
 	}
 	f.awaitSync = f.entries.Await
+	f.history.limit = defaultHistoryBytes
 	f.state.Store(newState())
 	return f
 }
@@ -107,6 +109,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	old := f.state.Load()
 	t := newTxn(old)
 	index := old.index
+	var revisions []*Revision
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue
@@ -136,11 +139,15 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 		t.hashChanges(t.changes[before:])
 		f.ledger.noteHash(f.entries, l.Index, l.Index, t.fullHash())
+		if r := revisionOf(l.Index, t.changes[before:]); r != nil {
+			revisions = append(revisions, r)
+		}
 		index = l.Index
 		f.commands += len(commands)
 		f.bytes += len(l.Data)
 	}
 	if index != old.index {
+		f.history.add(revisions) // first, so that it covers each state that a reader can see
 		f.publish(old, t.commit(index), t.changes)
 	}
 	return responses
@@ -242,6 +249,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.commands, f.bytes = 0, 0
 	f.barsOlder.Store(s.MayStore(FeatureLogTail))
 	f.ledger.noteHash(f.entries, s.index, s.index, s.fullHash())
+	f.history.reset(s.index)
 	f.publish(nil, s, nil)
 	if f.running.Load() {
 		f.log.Info("the metadata has caught up by a snapshot", "index", s.index)

@@ -113,6 +113,9 @@ func Open(o Options) (*Group, error) {
 		quit:       make(chan struct{}),
 		gone:       make(chan struct{}),
 	}
+	if o.HistoryBytes > 0 {
+		g.fsm.history.limit = min(o.HistoryBytes, defaultHistoryBytes)
+	}
 	g.fsm.version, g.fsm.onApplied, g.fsm.ledger = o.Version, o.OnApplied, ledger
 	g.fsm.node, g.fsm.entries = o.NodeID, log
 	g.fsm.awaitSync, snapshots.awaitSync = g.insistOnSync, g.awaitSync

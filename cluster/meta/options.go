@@ -58,6 +58,9 @@ type Options struct {
 	// ScrubInterval is the pause between two verifications of the files; 0 turns them off.
 	ScrubInterval time.Duration
 
+	// HistoryBytes bounds the memory of [Group.Revisions], if it is positive and below the default.
+	HistoryBytes int64
+
 	// OnApply is called for every State that differs from the one before, in order, before readers
 	// can see it and before the Propose calls that made it return. changes are in the order in
 	// which they happened; one entity may occur more than once. They omit what SetManagedBy does, so

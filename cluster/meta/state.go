@@ -169,8 +169,11 @@ func (s *State) AllQueues() iter.Seq[*Queue] {
 
 // visible leaves out the stores of exchanges and the streams of records.
 func visible(all iter.Seq[*Queue]) iter.Seq[*Queue] {
-	return except(all, func(q *Queue) bool { return q.Type == TypeStore || q.HoldsRecords() })
+	return except(all, (*Queue).internal)
 }
+
+// internal reports whether q is in no list.
+func (q *Queue) internal() bool { return q.Type == TypeStore || q.HoldsRecords() }
 
 // NumQueues returns the number of queues in all vhosts, with the stores of exchanges.
 func (s *State) NumQueues() int {
