@@ -168,10 +168,11 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if err != nil {
 		return err
 	}
-	slot := s.streams.TryTake(c.owner(info.FullMethod))
+	pool := s.poolOf(info.FullMethod)
+	slot := pool.TryTake(c.owner(info.FullMethod))
 	if slot == nil {
 		return status.Errorf(codes.ResourceExhausted, "%d streams are open already, and the share of %s is used up: end one first",
-			s.streams.Used(), c.title())
+			pool.Used(), c.title())
 	}
 	defer slot.Release()
 	ctx, cancel := context.WithCancel(ss.Context())

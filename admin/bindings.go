@@ -41,7 +41,7 @@ func (svc *bindingService) ListBindings(ctx context.Context, r *adminv1.ListBind
 		return f.match(b.Destination) && sees(b.VHost)
 	}
 	list, next, total, err := takeMatching(r, bindingSource(s, r), match, bindingKey, bindingOf)
-	return &adminv1.ListBindingsResponse{Bindings: list, NextPageToken: next, TotalSize: total}, err
+	return &adminv1.ListBindingsResponse{Bindings: list, NextPageToken: next, TotalSize: total, Revision: revisionOf(s)}, err
 }
 
 // bindingKey sorts as the metadata does. It ends with a digest of the arguments, so that a page

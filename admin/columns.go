@@ -47,7 +47,7 @@ var (
 		"name":  {text: (*adminv1.Queue).GetName},
 		"vhost": {text: (*adminv1.Queue).GetVhost},
 		"type":  {text: (*adminv1.Queue).GetType},
-		"node":  {text: (*adminv1.Queue).GetLeader},
+		"node":  {text: (*adminv1.Queue).GetLeader, needs: homes},
 		"messages": {number: func(q *adminv1.Queue) float64 {
 			return float64(q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed())
 		}},

@@ -75,10 +75,10 @@ func (svc *connectionService) ListConnections(ctx context.Context, r *adminv1.Li
 		return match(c) && (f.match(c.Title()) || f.expr != nil && f.prefix == "" && f.match(c.Name))
 	})
 	out := &adminv1.ListConnectionsResponse{}
-	readers := streamReaders{}
+	readers, node := streamReaders{}, ownName(svc.broker)
 	l := openList[frontend.OpenConnection, *adminv1.Connection]{
 		key:    func(c *frontend.OpenConnection) string { return keyOf(c.Title) },
-		sketch: sketchConnection,
+		sketch: func(c *frontend.OpenConnection) *adminv1.Connection { return sketchConnection(node, c) },
 		show: func(c *frontend.OpenConnection) *adminv1.Connection {
 			st := c.Status()
 			shown := connectionOf(svc.broker, svc.meter, &st)
@@ -112,9 +112,9 @@ func (svc *connectionService) ListConnections(ctx context.Context, r *adminv1.Li
 }
 
 // sketchConnection fills in only the fields that connections can be ordered by.
-func sketchConnection(c *frontend.OpenConnection) *adminv1.Connection {
+func sketchConnection(node string, c *frontend.OpenConnection) *adminv1.Connection {
 	st := c.Status()
-	return &adminv1.Connection{Vhost: st.VHost, User: st.User, Channels: uint32(max(st.Channels, 0)), Connected: timestamppb.New(st.Since),
+	return &adminv1.Connection{Node: node, Vhost: text(st.VHost), User: text(st.User), Channels: uint32(max(st.Channels, 0)), Connected: timestamppb.New(st.Since),
 		ReceivedBytes: st.Received, SentBytes: st.Sent, ReceiveRate: st.ReceiveRate, SendRate: st.SendRate, State: connectionStates[st.State],
 		Tls: st.TLSVersion != "", Mechanism: st.Mechanism, ClientName: text(st.Name), PeerAddress: st.Peer, ChannelMax: uint32(st.ChannelMax),
 		FrameMax: st.FrameMax, HeartbeatSeconds: uint32(st.Heartbeat / time.Second), Protocol: st.Protocol.Title}

@@ -47,7 +47,7 @@ func (svc *exchangeService) ListExchanges(ctx context.Context, r *adminv1.ListEx
 			}
 		}
 	})
-	out := &adminv1.ListExchangesResponse{NextPageToken: next, TotalSize: total}
+	out := &adminv1.ListExchangesResponse{NextPageToken: next, TotalSize: total, Revision: revisionOf(s)}
 	for _, x := range list {
 		out.Exchanges = append(out.Exchanges, addTraffic(svc.exchangeOf(s, x), counts[exchangeName{x.VHost, x.Name}]))
 	}
@@ -59,9 +59,13 @@ func defaultExchange(vhost string) *meta.Exchange {
 	return &meta.Exchange{VHost: vhost, Type: exchange.Direct, Durable: true}
 }
 
-func (svc *exchangeService) exchangeOf(s *meta.State, x *meta.Exchange) *adminv1.Exchange {
-	out := &adminv1.Exchange{Vhost: text(x.VHost), Name: text(x.Name), Type: text(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
+func exchangeDefinition(x *meta.Exchange) *adminv1.Exchange {
+	return &adminv1.Exchange{Vhost: text(x.VHost), Name: text(x.Name), Type: text(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
 		Internal: x.Internal, Arguments: Fields(x.Arguments), Owner: text(x.ManagedBy)}
+}
+
+func (svc *exchangeService) exchangeOf(s *meta.State, x *meta.Exchange) *adminv1.Exchange {
+	out := exchangeDefinition(x)
 	svc.describeStores(out, s.Stores(x))
 	if x.Name != "" {
 		for range s.BindingsFrom(x.VHost, x.Name) {

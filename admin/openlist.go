@@ -20,9 +20,11 @@ func (l *openList[I, T]) page(all []I, p page, o order[T], whole bool) (list []T
 			if o.by.number != nil || o.by.text != nil {
 				r.number, r.text = o.by.of(l.sketch(&all[i]))
 			}
-			top.offer(r)
+			if o.follows(r.number, r.text, func() string { return l.key(r.item) }) {
+				top.offer(r)
+			}
 		}
-		found = top.items()
+		found, next = top.items(l.key, false)
 	} else {
 		from := 0
 		if p.after != "" {

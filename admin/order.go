@@ -2,9 +2,14 @@ package admin
 
 import (
 	"cmp"
+	"encoding/base64"
+	"encoding/binary"
 	"iter"
+	"math"
 	"slices"
 	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // column extracts a sort key: a number, a text, or neither to sort by name.
@@ -24,6 +29,7 @@ const (
 	trends                   // of the last 30 seconds
 	times                    // when something happened
 	policies                 // that apply
+	homes                    // the leader by name
 	contents                 // what the messages are like
 )
 
@@ -42,25 +48,71 @@ type order[T any] struct {
 	by         *column[T]
 	descending bool
 	offset     int
+	behind     *position // nil on the first page
 }
 
-func newOrder[T any](columns map[string]column[T], by string, descending bool, offset uint32, p page) (o order[T], err error) {
-	o.descending, o.offset = descending, int(offset)
-	if offset > 0 && p.after != "" {
-		return o, violation("offset", "want none together with a page_token")
+// position is where a page of an ordered list ends. Like a key in the order of the names, it stays valid
+// when items come and go.
+type position struct {
+	number    float64
+	text, key string
+}
+
+// orderedToken begins the page tokens of ordered lists.
+const orderedToken = 'o'
+
+func (p position) token() string {
+	b := binary.BigEndian.AppendUint64([]byte{orderedToken}, math.Float64bits(p.number))
+	b = protowire.AppendString(b, p.text)
+	return base64.RawURLEncoding.EncodeToString(append(b, p.key...))
+}
+
+func parseOrderedToken(token string) (*position, error) {
+	b, err := base64.RawURLEncoding.DecodeString(token)
+	if err == nil && len(b) > 9 && b[0] == orderedToken {
+		if text, n := protowire.ConsumeString(b[9:]); n > 0 {
+			return &position{math.Float64frombits(binary.BigEndian.Uint64(b[1:])), text, string(b[9+n:])}, nil
+		}
 	}
-	if by == "" && !descending {
-		return o, nil
+	return nil, violation("page_token", "got %q, want next_page_token of the page before, in the same order", token)
+}
+
+// follows reports whether an item belongs to the requested page or a later one. key is called for ties.
+func (o *order[T]) follows(number float64, text string, key func() string) bool {
+	if o.behind == nil {
+		return true
+	}
+	c := cmp.Or(cmp.Compare(number, o.behind.number), strings.Compare(text, o.behind.text))
+	if c == 0 {
+		c = strings.Compare(key(), o.behind.key)
+	}
+	return c != 0 && (c < 0) == o.descending
+}
+
+// newOrder returns the order and the page that r asks for.
+func newOrder[T any](r orderedRequest, columns map[string]column[T]) (p page, o order[T], err error) {
+	by, token := r.GetOrderBy(), r.GetPageToken()
+	o.descending, o.offset = r.GetDescending(), int(r.GetOffset())
+	if by == "" && !o.descending {
+		if p, err = newPage(r.GetPageSize(), token); err == nil && o.offset > 0 && p.after != "" {
+			err = violation("offset", "want none together with a page_token")
+		}
+		return p, o, err
+	}
+	if p, err = newPage(r.GetPageSize(), ""); err != nil {
+		return p, o, err
 	}
 	c, known := columns[by]
-	switch {
-	case !known && by != "":
-		return o, violation("order_by", "there is no order by %q", by)
-	case p.after != "":
-		return o, violation("page_token", "want none for a list with an order: it has an offset")
+	if !known && by != "" {
+		return p, o, violation("order_by", "there is no order by %q", by)
 	}
 	o.by = &c
-	return o, shallow(p, o)
+	if token == "" {
+		return p, o, shallow(p, o)
+	}
+	o.offset = 0 // the first page has left those items out
+	o.behind, err = parseOrderedToken(token)
+	return p, o, err
 }
 
 // ranked is an item with its sort key. place breaks ties.
@@ -77,6 +129,7 @@ type selection[I any] struct {
 	descending bool
 	kept       []ranked[I]
 	full       bool // the first most of kept are in order
+	offered    int
 }
 
 func (f *selection[I]) compare(a, b ranked[I]) int {
@@ -103,6 +156,7 @@ func (f *selection[I]) places(n int) iter.Seq[int] {
 
 // offer adds an item if it is among the first so far. Places must be unique.
 func (f *selection[I]) offer(r ranked[I]) {
+	f.offered++
 	if f.full && f.compare(r, f.kept[f.most-1]) > 0 {
 		return
 	}
@@ -112,25 +166,31 @@ func (f *selection[I]) offer(r ranked[I]) {
 	}
 }
 
-// items returns what was kept, in order.
-func (f *selection[I]) items() []I {
+// items returns what was kept, in order, and the token of the page after that. more says that there are
+// items that were not offered.
+func (f *selection[I]) items(key func(I) string, more bool) (list []I, next string) {
 	slices.SortFunc(f.kept, f.compare)
-	list := make([]I, min(len(f.kept), f.most))
+	list = make([]I, min(len(f.kept), f.most))
 	for i := range list {
 		list[i] = f.kept[i].item
 	}
-	return list
+	if len(list) > 0 && (more || f.offered > f.most) {
+		last := f.kept[len(list)-1]
+		next = position{last.number, last.text, key(last.item)}.token()
+	}
+	return list, next
 }
 
-// mergeOrdered merges the first items of several nodes into the requested page.
-func mergeOrdered[T any](o order[T], p page, key func(T) string, parts [][]T) []T {
-	top, place := selection[T]{most: o.offset + p.size, descending: o.descending}, 0
+// mergeOrdered merges the first items of several nodes into the requested page. more says that a node has
+// further items.
+func mergeOrdered[T any](o order[T], p page, key func(T) string, parts [][]T, more bool) (list []T, next string) {
+	top := selection[T]{most: o.offset + p.size, descending: o.descending}
 	for _, item := range sorted(slices.Concat(parts...), key) {
 		number, text := o.by.of(item)
-		top.offer(ranked[T]{number, text, place, item})
-		place++
+		top.offer(ranked[T]{number, text, top.offered, item})
 	}
-	return top.items()[min(o.offset, place):]
+	list, next = top.items(key, more)
+	return list[min(o.offset, len(list)):], next
 }
 
 // orderedRequest is a list request that may ask for an order and an offset.
@@ -143,8 +203,7 @@ type orderedRequest interface {
 
 // readOrderedList is readList for a list that can be ordered by columns.
 func readOrderedList[T any](r orderedRequest, columns map[string]column[T]) (page, order[T], *filter, error) {
-	p, badPage := newPage(r.GetPageSize(), r.GetPageToken())
-	o, badOrder := newOrder(columns, r.GetOrderBy(), r.GetDescending(), r.GetOffset(), p)
+	p, o, badOrder := newOrder(r, columns)
 	f, badFilter := newFilter(r.GetNamePrefix(), r.GetNameRegex())
-	return p, o, f, cmp.Or(badPage, badOrder, badFilter)
+	return p, o, f, cmp.Or(badOrder, badFilter)
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"testing"
 )
 
@@ -19,7 +20,7 @@ func TestSelectionKeepsTheFirst(t *testing.T) {
 			for place, n := range all {
 				top.offer(ranked[int]{number: float64(n), place: place, item: n})
 			}
-			if got := top.items(); !slices.Equal(got, want[:min(most, len(want))]) {
+			if got, next := top.items(strconv.Itoa, false); !slices.Equal(got, want[:min(most, len(want))]) || (next != "") != (most < len(all)) {
 				t.Errorf("the first %d, descending %v: got %v", most, descending, got)
 			}
 		}

@@ -147,7 +147,8 @@ func mergeAnswers[R listResponse, T any](p page, o order[T], key func(T) string,
 		total += one.GetTotalSize()
 	}
 	if o.by != nil {
-		return mergeOrdered(o, p, key, parts), "", total
+		list, next = mergeOrdered(o, p, key, parts, more)
+		return list, next, total
 	}
 	list, next, _ = take(page{size: p.size + o.offset}, sorted(slices.Concat(parts...), key))
 	if next == "" && more && len(list) > 0 {

@@ -37,7 +37,7 @@ func (svc *policyService) ListPolicies(ctx context.Context, r *adminv1.ListPolic
 		return f.match(m.Name) && (r.Operator == nil || *r.Operator == m.Operator) && sees(m.VHost)
 	}
 	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.PoliciesIn, s.Policies), match, policyKey, policyOf)
-	return &adminv1.ListPoliciesResponse{Policies: list, NextPageToken: next, TotalSize: total}, err
+	return &adminv1.ListPoliciesResponse{Policies: list, NextPageToken: next, TotalSize: total, Revision: revisionOf(s)}, err
 }
 
 func policyOf(p *meta.Policy) *adminv1.Policy {

@@ -117,7 +117,8 @@ func (l *queueLister) pageOfQueues(all []indexed, f *queueFilter, p page) (list 
 }
 
 // firstQueues returns the ordered queues up to the end of a page, and the number of matches.
-func (l *queueLister) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []indexed, total uint64) {
+func (l *queueLister) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []indexed, next string, total uint64) {
+	key := func(q indexed) string { return keyOf(q.VHost, q.Name) }
 	top := selection[indexed]{most: p.offset + p.size, descending: p.descending}
 	sketch, plain := new(adminv1.Queue), f.plain()
 	for i := range top.places(len(all)) {
@@ -131,23 +132,22 @@ func (l *queueLister) firstQueues(all []indexed, f *queueFilter, p queuePage) (l
 			l.sketchQueue(sketch, q, p.by.needs)
 			r.number, r.text = p.by.of(sketch)
 		}
-		top.offer(r)
+		if p.follows(r.number, r.text, func() string { return key(*q) }) {
+			top.offer(r)
+		}
 	}
-	return top.items(), total
+	list, next = top.items(key, false)
+	return list, next, total
 }
 
 // none is the gauge of queues that this node does not lead.
 var none cluster.Gauge = new(queue.Queue)
 
-// sketchQueue fills in the fields that an order needs. It does not allocate for idle queues.
+// sketchQueue fills in the fields that an order needs. They must be as describeQueue shows them, because
+// nodes merge their pages by those. For most orders it does not allocate for idle queues.
 func (l *queueLister) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind) {
-	out.Vhost, out.Name, out.Type, out.Leader, out.Id = q.VHost, q.Name, q.Type, l.broker.Leaders().LeaderOf(q.Queue), q.ID
+	out.Vhost, out.Name, out.Type, out.Id = q.VHost, q.Name, q.Type, q.ID
 	out.Durable, out.AutoDelete, out.Exclusive = q.Durable, q.AutoDelete, q.Exclusive
-	if needs == policies {
-		e := l.broker.Policies(q.VHost).ForQueue(q.Name, q.Type)
-		out.Policy, out.OperatorPolicy = text(e.Policy), text(e.OperatorPolicy)
-		return
-	}
 	g := l.gaugeOf(q)
 	out.State = adminv1.QueueState_QUEUE_STATE_RUNNING
 	if g == nil {
@@ -158,6 +158,14 @@ func (l *queueLister) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind
 		out.MessagesReady, out.MessagesUnacknowledged, out.Consumers, out.MemoryBytes = uint64(n.Ready), uint64(n.Unacked), uint64(n.Consumers),
 			uint64(max(n.Resident, 0))
 		out.MessagesDelayed = uint64(n.Delayed)
+	case homes:
+		out.Leader = homeOf(l.broker, q.Queue).leader
+	case policies:
+		out.Policy, out.OperatorPolicy = "", ""
+		if g != none {
+			e := l.broker.Policies(q.VHost).ForQueue(q.Name, q.Type)
+			out.Policy, out.OperatorPolicy = text(e.Policy), text(e.OperatorPolicy)
+		}
 	case holders:
 		exclusive, single := g.Holders()
 		out.ExclusiveConsumerTag, out.SingleActiveConsumerTag = text(exclusive), text(single)
@@ -186,10 +194,38 @@ func (l *queueLister) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind
 func (l *queueLister) describePage(all []indexed, f *queueFilter, p queuePage) (list []*adminv1.Queue, next string, total uint64) {
 	var found []indexed
 	if p.by != nil {
-		found, total = l.firstQueues(all, f, p)
+		found, next, total = l.firstQueues(all, f, p)
 	} else {
 		found, next, total = l.pageOfQueues(all, f, p.page)
 	}
+	return l.describeAll(found, f), next, total
+}
+
+// completePage returns a page in name order with exactly the queues and definitions of all, so that it has
+// one revision. The leaders' descriptions only add the stats. A queue whose leader is just changing may
+// have none of those, or two.
+func (l *queueLister) completePage(all []indexed, f *queueFilter, p page, answers []*adminv1.ListQueuesResponse) (list []*adminv1.Queue, next string, total uint64) {
+	described := map[uint64]*adminv1.Queue{}
+	for _, one := range answers {
+		for _, q := range one.GetQueues() {
+			if described[q.GetId()].GetState() != adminv1.QueueState_QUEUE_STATE_RUNNING {
+				described[q.GetId()] = q
+			}
+		}
+	}
+	found, next, total := l.pageOfQueues(all, f, p)
+	rest := slices.DeleteFunc(slices.Clone(found), func(q indexed) bool { return described[q.ID] != nil })
+	for _, q := range l.describeAll(rest, f) {
+		described[q.GetId()] = q
+	}
+	list = make([]*adminv1.Queue, len(found))
+	for i, q := range found {
+		list[i] = defineQueue(described[q.ID], q.Queue)
+	}
+	return list, next, total
+}
+
+func (l *queueLister) describeAll(found []indexed, f *queueFilter) (list []*adminv1.Queue) {
 	// Dashboards list thousands of queues a second: allocate once, and look up each home once.
 	shown, homes := make([]adminv1.Queue, len(found)), make(map[queueHome]*homeNames)
 	list = make([]*adminv1.Queue, len(found))
@@ -211,7 +247,7 @@ func (l *queueLister) describePage(all []indexed, f *queueFilter, p queuePage) (
 			list[i].PolicyDefinition = definitionOf(&effective)
 		}
 	}
-	return list, next, total
+	return list
 }
 
 // queueHome is the cache key of homeNames.
@@ -240,13 +276,18 @@ func homeOf(broker *cluster.Broker, q *meta.Queue) *homeNames {
 	return h
 }
 
+// defineQueue fills in what a declaration or a definitions file decides, and returns out.
+func defineQueue(out *adminv1.Queue, q *meta.Queue) *adminv1.Queue {
+	out.Vhost, out.Name, out.Type, out.Id, out.Owner = text(q.VHost), text(q.Name), q.Type, q.ID, text(q.ManagedBy)
+	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, Fields(q.Arguments)
+	return out
+}
+
 // describeQueue fills in a queue's definition and, if this node leads it, its stats.
 func (l *queueLister) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) {
-	out.Vhost, out.Name, out.Type, out.Id = text(q.VHost), text(q.Name), q.Type, q.ID
+	defineQueue(out, q)
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
-	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, Fields(q.Arguments)
 	out.PinnedLeader, out.PinnedMembers, out.Paused = "", q.PinnedMembers, q.Paused
-	out.Owner = text(q.ManagedBy)
 	if q.PinnedLeader != "" && l.broker.State().Node(q.PinnedLeader) != nil {
 		out.PinnedLeader = l.broker.Cluster().NodeName(q.PinnedLeader)
 	}

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -64,7 +65,7 @@ func (svc *queueService) ListQueues(ctx context.Context, r *adminv1.ListQueuesRe
 		if p.by != nil {
 			list = list[min(p.offset, len(list)):]
 		}
-		out := &adminv1.ListQueuesResponse{Queues: list, NextPageToken: next, TotalSize: total}
+		out := &adminv1.ListQueuesResponse{Queues: list, NextPageToken: next, TotalSize: total, Revision: revisionOf(s)}
 		if r.GetLocalOnly() {
 			out.GroupsLed = svc.groupsLed()
 		}
@@ -76,6 +77,7 @@ func (svc *queueService) ListQueues(ctx context.Context, r *adminv1.ListQueuesRe
 		StreamsOnly: f.streamsOnly, WithStreamDetails: f.details}
 	if p.by != nil { // one node may hold all queues of the earlier pages
 		wanted.PageSize += uint32(p.offset)
+		wanted.PageToken = r.GetPageToken()
 	}
 	// Peers check no rights and return only one page, so query each visible vhost separately.
 	vhosts := vhostsFor(ctx, svc.broker, r.GetVhost())
@@ -92,6 +94,11 @@ func (svc *queueService) ListQueues(ctx context.Context, r *adminv1.ListQueuesRe
 		return pages, nil
 	}
 	answers, down := gatherIDs(ctx, svc.peers, ask)
+	out := &adminv1.ListQueuesResponse{UnreachableNodes: svc.broker.Cluster().NodeNames(down), Revision: revisionOf(s)}
+	if p.by == nil && !f.withMessages && f.node == "" && !f.streamsOnly { // the metadata alone says which queues match
+		out.Queues, out.NextPageToken, out.TotalSize = svc.lister.completePage(all, f, p.page, slices.Concat(answers...))
+		return out, f.err
+	}
 	listed := map[uint64]bool{} // groups whose leaders have listed their queues
 	for _, pages := range answers {
 		if len(pages) == 0 {
@@ -108,7 +115,6 @@ func (svc *queueService) ListQueues(ctx context.Context, r *adminv1.ListQueuesRe
 		leader := svc.broker.Leaders().LeaderOf(q)
 		return leader == self || slices.Contains(down, leader) || peers[leader] == nil
 	}
-	out := &adminv1.ListQueuesResponse{UnreachableNodes: svc.broker.Cluster().NodeNames(down)}
 	out.Queues, out.NextPageToken, out.TotalSize = svc.lister.describePage(all, f, p)
 	key := func(q *adminv1.Queue) string { return keyOf(q.GetVhost(), q.GetName()) }
 	if p.by == nil {
@@ -222,12 +228,29 @@ func (svc *queueService) DeclareQueue(ctx context.Context, r *adminv1.DeclareQue
 	if !existed && q.GetLeader() != "" && svc.broker.Cluster().Draining(svc.broker.NodeID()) {
 		return nil, notHere("node '%s' is being drained, and takes no new queues", q.GetLeader())
 	}
-	spec := cluster.QueueSpec{Name: q.GetName(), Durable: q.GetDurable(), AutoDelete: q.GetAutoDelete(), Arguments: args,
+	spec := cluster.QueueSpec{Name: q.GetName(), Durable: q.GetDurable() || r.GetUseDefaults(), AutoDelete: q.GetAutoDelete(), Arguments: args,
 		Classic: q.GetType() == meta.TypeClassic, Here: q.GetLeader() != ""}
 	if _, err := access.DeclareQueue(spec); err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.DeclareQueueResponse{Created: !existed}, nil
+	out := &adminv1.DeclareQueueResponse{Created: !existed}
+	declared := svc.broker.State().Queue(q.GetVhost(), q.GetName())
+	if declared == nil { // it has been deleted meanwhile
+		return out, nil
+	}
+	out.Queue = defineQueue(new(adminv1.Queue), declared)
+	_, named := args.Get("x-queue-type")
+	usual := svc.broker.QueueTypeIn(q.GetVhost())
+	if named || q.GetType() != "" || usual == "" || usual == meta.TypeClassic {
+		return out, nil
+	}
+	switch {
+	case declared.AutoDelete:
+		out.Warning = fmt.Sprintf("the queue is classic, not %s, because it is auto-delete", usual)
+	case !declared.Durable:
+		out.Warning = fmt.Sprintf("the queue is transient and classic, not %s, because neither durable nor use_defaults is set", usual)
+	}
+	return out, nil
 }
 
 func (svc *queueService) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueueRequest) (*adminv1.DeleteQueueResponse, error) {

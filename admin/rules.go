@@ -216,6 +216,8 @@ var rules = map[string]rule{
 	prefix + "WatchService/WatchRates":  {tag: monitoring},
 	prefix + "WatchService/WatchLogs":   {tag: administrator},
 
+	prefix + "WatchService/WatchTopology": {tag: management, free: monitoring},
+
 	// Reflection reveals no more than the source code.
 	"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      {tag: anyTag},
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": {tag: anyTag},

@@ -53,6 +53,8 @@ type Options struct {
 	Plugins []string
 	// ApplyPlugins opens and closes ports as the list of enabled plugins says. It may be nil.
 	ApplyPlugins func(context.Context) error
+	// Ready reports whether clients should connect to this node. If it is nil, they should not.
+	Ready func() bool
 	// Machine opens the sockets.
 	Machine machine.Machine
 	// Logs feeds WatchLogs. It may be nil.
@@ -73,6 +75,7 @@ type Server struct {
 	log     *slog.Logger
 	methods *methodTable // for As
 	streams slots.Pool
+	watches slots.Pool // of the topology
 	conns   slots.Pool
 	work    workload
 	health  *health.Server
@@ -106,6 +109,7 @@ func New(o Options) (*Server, error) {
 	}
 	s := &Server{opts: o, log: o.Logger, health: health.NewServer(),
 		streams: slots.Pool{Size: maxStreams, Reserve: reservedStreams},
+		watches: slots.Pool{Size: maxWatches(o.AMQP.Budget().Memory()), Reserve: reservedStreams},
 		conns:   slots.Pool{Size: maxConns, Reserve: reservedConns}}
 	s.work.memoryLimit = func() int64 { return o.Host.Usage().MemoryLimit }
 	s.running, s.stop = context.WithCancel(context.Background())
@@ -185,7 +189,7 @@ func (s *Server) serve(l net.Listener, secure *tls.Config) error {
 	}
 	g := grpc.NewServer(append(o, grpc.Creds(intakeCredentials{transport, s.opts.AMQP.Budget()}))...)
 	s.services.register(g)
-	healthv1.RegisterHealthServer(g, s.health)
+	healthv1.RegisterHealthServer(g, healthService{s.health, s.opts.Ready})
 	reflection.Register(g)
 	s.mu.Lock()
 	defer s.mu.Unlock()

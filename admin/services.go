@@ -94,7 +94,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.upgrade = upgradeService{broker: o.Broker, previews: &s.preview, queues: &s.queue, links: &s.link, pair: o.Standby}
 	s.user = userService{broker: o.Broker, peers: others}
 	s.vhost = vhostService{broker: o.Broker, meter: sm.meter, peers: others, sampler: sm}
-	s.watch = watchService{broker: o.Broker, peers: others, logs: o.Logs, node: &s.node}
+	s.watch = watchService{broker: o.Broker, peers: others, logs: o.Logs, node: &s.node, watchers: new(atomic.Int64)}
 	return s, dep
 }
 

@@ -51,7 +51,7 @@ func (svc *vhostService) clusterStats(ctx context.Context) (sums map[string]*adm
 // ListVHosts returns only this node's stats if the caller is another node.
 func (svc *vhostService) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (_ *adminv1.ListVHostsResponse, err error) {
 	c, s := callerOf(ctx), svc.broker.State()
-	out := &adminv1.ListVHostsResponse{}
+	out := &adminv1.ListVHostsResponse{Revision: revisionOf(s)}
 	var sums map[string]*adminv1.VHost
 	if fromPeer(ctx) {
 		sums = svc.sampler.census().vhosts
@@ -65,12 +65,15 @@ func (svc *vhostService) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRe
 	return out, err
 }
 
-func (svc *vhostService) vhost(v *meta.VHost, sums map[string]*adminv1.VHost) *adminv1.VHost {
-	out := &adminv1.VHost{
+func vhostDefinition(v *meta.VHost) *adminv1.VHost {
+	return &adminv1.VHost{
 		Name: text(v.Name), Description: text(v.Description), Tags: texts(v.Tags), DefaultQueueType: v.DefaultQueueType,
 		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()), Owner: text(v.ManagedBy),
 	}
-	out = rates.Sum(out, sums[out.Name])
+}
+
+func (svc *vhostService) vhost(v *meta.VHost, sums map[string]*adminv1.VHost) *adminv1.VHost {
+	out := rates.Sum(vhostDefinition(v), sums[text(v.Name)])
 	out.Queues = uint64(svc.broker.VHostUsage(v.Name).Queues) // each node counts all of them
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -29,6 +30,8 @@ type watchService struct {
 	peers  *peers
 	logs   *Logs // may be nil
 	node   *nodeService
+
+	watchers *atomic.Int64 // of the topology
 }
 
 // feed is a bounded queue for one reader. lagged is closed when it overflows.

@@ -21,6 +21,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	if n.admin, err = admin.New(admin.Options{
 		Broker: n.broker, AMQP: n.server, Host: host{n}, Peers: n.peers, Join: n.join, Control: n.inbox.control, Logs: n.logs, Logger: n.log,
 		Links: n.jobs, Standby: n.standby, Plugins: rabbit.BuiltIn, ApplyPlugins: n.applyPlugins, Machine: n.cfg.Machine,
+		Ready: func() bool { return n.notReady() == "" && n.broker.State().Serves() },
 	}); err != nil {
 		return err
 	}

@@ -42,6 +42,7 @@ var table = map[string]work{
 	"WatchEvents":   {tag | password, rpc("WatchService/WatchEvents", new(emptypb.Empty))},
 	"WatchRates":    {tag | password, rpc("WatchService/WatchRates", new(emptypb.Empty))},
 	"WatchLogs":     {tag | password, rpc("WatchService/WatchLogs", new(emptypb.Empty))},
+	"WatchTopology": {tag | password, rpc("WatchService/WatchTopology", new(emptypb.Empty))},
 	"TraceMessages": {tag | password, rpc("MessageService/TraceMessages", new(emptypb.Empty))},
 	// These would soon end by themselves, so the client withholds its request.
 	"ListBackup":      {tag | password, rpc("BackupService/ListBackup", nil)},
@@ -52,6 +53,9 @@ var table = map[string]work{
 	"RebalanceQueues": {tag, rpc("ClusterService/RebalanceQueues", nil)},
 	"DrainNode":       {tag, rpc("NodeService/DrainNode", nil)},
 
+	"WatchTopology of a vhost": {tag | password | vhost, func(s *site, _ string) probe {
+		return s.call(tenant, "WatchService/WatchTopology", &adminv1.WatchTopologyRequest{Vhost: "/"})
+	}},
 	"ReadStream":                   {tag | password | readQueue, tail(tenant)},
 	"ReadStream, as administrator": {tag | password, tail(operator)},
 	"RedriveMessages": {tag | readQueue | write, func(s *site, q string) probe {

@@ -291,7 +291,9 @@ type ListBindingsResponse struct {
 	// Token of the next page, empty on the last one.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Bindings on all pages.
-	TotalSize     uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
+	TotalSize uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
+	// Revision of the topology that this page shows; see WatchTopology.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -343,6 +345,13 @@ func (x *ListBindingsResponse) GetNextPageToken() string {
 func (x *ListBindingsResponse) GetTotalSize() uint64 {
 	if x != nil {
 		return x.TotalSize
+	}
+	return 0
+}
+
+func (x *ListBindingsResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
 	}
 	return 0
 }
@@ -560,12 +569,13 @@ const file_proto_admin_v1_binding_proto_rawDesc = "" +
 	"namePrefix\x12\x1d\n" +
 	"\n" +
 	"name_regex\x18\b \x01(\tR\tnameRegexB\t\n" +
-	"\a_source\"\x94\x01\n" +
+	"\a_source\"\xb0\x01\n" +
 	"\x14ListBindingsResponse\x125\n" +
 	"\bbindings\x18\x01 \x03(\v2\x19.brokerd.admin.v1.BindingR\bbindings\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
 	"\n" +
-	"total_size\x18\x03 \x01(\x04R\ttotalSize\"L\n" +
+	"total_size\x18\x03 \x01(\x04R\ttotalSize\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"L\n" +
 	"\x15DeclareBindingRequest\x123\n" +
 	"\abinding\x18\x01 \x01(\v2\x19.brokerd.admin.v1.BindingR\abinding\"2\n" +
 	"\x16DeclareBindingResponse\x12\x18\n" +

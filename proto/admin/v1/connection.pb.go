@@ -922,11 +922,12 @@ type ListConnectionsRequest struct {
 	// Only those to the node that is asked, without asking others: for the nodes among themselves.
 	LocalOnly bool `protobuf:"varint,7,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Order the list by this column, by the names that RabbitMQ's management API has for them, such as messages_ready or
-	// message_stats.publish_details.rate. Such a list has no page_token, but an offset. Empty: by name.
+	// message_stats.publish_details.rate. Empty: by name. An item whose value changes
+	// between two pages may be on both, or on neither.
 	OrderBy string `protobuf:"bytes,8,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
 	// The greatest first.
 	Descending bool `protobuf:"varint,9,opt,name=descending,proto3" json:"descending,omitempty"`
-	// Leave out so many items in front.
+	// Leave out so many items in front of the first page. With page_size, at most 10,000 in an ordered list.
 	Offset uint32 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Only connections of the stream protocol, with their publishers and subscriptions.
 	StreamsOnly   bool `protobuf:"varint,11,opt,name=streams_only,json=streamsOnly,proto3" json:"streams_only,omitempty"`

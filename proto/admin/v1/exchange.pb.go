@@ -403,7 +403,9 @@ type ListExchangesResponse struct {
 	// Token of the next page, empty on the last one.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Exchanges on all pages.
-	TotalSize     uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
+	TotalSize uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
+	// Revision of the topology that this page shows; see WatchTopology.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -455,6 +457,13 @@ func (x *ListExchangesResponse) GetNextPageToken() string {
 func (x *ListExchangesResponse) GetTotalSize() uint64 {
 	if x != nil {
 		return x.TotalSize
+	}
+	return 0
+}
+
+func (x *ListExchangesResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
 	}
 	return 0
 }
@@ -954,12 +963,13 @@ const file_proto_admin_v1_exchange_proto_rawDesc = "" +
 	"\x04type\x18\x06 \x01(\tR\x04type\x12\x1d\n" +
 	"\n" +
 	"local_only\x18\a \x01(\bR\tlocalOnly\x12#\n" +
-	"\rwith_messages\x18\b \x01(\bR\fwithMessages\"\x98\x01\n" +
+	"\rwith_messages\x18\b \x01(\bR\fwithMessages\"\xb4\x01\n" +
 	"\x15ListExchangesResponse\x128\n" +
 	"\texchanges\x18\x01 \x03(\v2\x1a.brokerd.admin.v1.ExchangeR\texchanges\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
 	"\n" +
-	"total_size\x18\x03 \x01(\x04R\ttotalSize\"\x80\x01\n" +
+	"total_size\x18\x03 \x01(\x04R\ttotalSize\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\x80\x01\n" +
 	"\x12GetExchangeRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +

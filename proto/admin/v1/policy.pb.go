@@ -372,7 +372,9 @@ type ListPoliciesResponse struct {
 	// Token of the next page, empty on the last one.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Policies on all pages.
-	TotalSize     uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
+	TotalSize uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
+	// Revision of the topology that this page shows; see WatchTopology.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +426,13 @@ func (x *ListPoliciesResponse) GetNextPageToken() string {
 func (x *ListPoliciesResponse) GetTotalSize() uint64 {
 	if x != nil {
 		return x.TotalSize
+	}
+	return 0
+}
+
+func (x *ListPoliciesResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
 	}
 	return 0
 }
@@ -950,12 +959,13 @@ const file_proto_admin_v1_policy_proto_rawDesc = "" +
 	"\n" +
 	"name_regex\x18\x05 \x01(\tR\tnameRegex\x12\x1f\n" +
 	"\boperator\x18\x06 \x01(\bH\x00R\boperator\x88\x01\x01B\v\n" +
-	"\t_operator\"\x93\x01\n" +
+	"\t_operator\"\xaf\x01\n" +
 	"\x14ListPoliciesResponse\x124\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x18.brokerd.admin.v1.PolicyR\bpolicies\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
 	"\n" +
-	"total_size\x18\x03 \x01(\x04R\ttotalSize\"X\n" +
+	"total_size\x18\x03 \x01(\x04R\ttotalSize\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"X\n" +
 	"\x10GetPolicyRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +

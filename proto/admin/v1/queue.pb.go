@@ -936,11 +936,12 @@ type ListQueuesRequest struct {
 	// Say what the policies in force set as well.
 	WithPolicyDefinition bool `protobuf:"varint,10,opt,name=with_policy_definition,json=withPolicyDefinition,proto3" json:"with_policy_definition,omitempty"`
 	// Order the list by this column, by the names that RabbitMQ's management API has for them, such as messages_ready or
-	// message_stats.publish_details.rate. Such a list has no page_token, but an offset. Empty: by name.
+	// message_stats.publish_details.rate. Empty: by name. An item whose value changes
+	// between two pages may be on both, or on neither.
 	OrderBy string `protobuf:"bytes,11,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
 	// The greatest first.
 	Descending bool `protobuf:"varint,12,opt,name=descending,proto3" json:"descending,omitempty"`
-	// Leave out so many items in front.
+	// Leave out so many items in front of the first page. With page_size, at most 10,000 in an ordered list.
 	Offset uint32 `protobuf:"varint,13,opt,name=offset,proto3" json:"offset,omitempty"`
 	// With with_messages: also those that are down, or have lately rejected or discarded messages.
 	OrFailing bool `protobuf:"varint,14,opt,name=or_failing,json=orFailing,proto3" json:"or_failing,omitempty"`
@@ -1106,7 +1107,9 @@ type ListQueuesResponse struct {
 	// Names of the nodes that did not answer in time; the figures of their queues are missing.
 	UnreachableNodes []string `protobuf:"bytes,4,rep,name=unreachable_nodes,json=unreachableNodes,proto3" json:"unreachable_nodes,omitempty"`
 	// Ids of the groups of quorum queues that the node leads, if local_only was asked for.
-	GroupsLed     []uint64 `protobuf:"varint,5,rep,packed,name=groups_led,json=groupsLed,proto3" json:"groups_led,omitempty"`
+	GroupsLed []uint64 `protobuf:"varint,5,rep,packed,name=groups_led,json=groupsLed,proto3" json:"groups_led,omitempty"`
+	// Revision of the topology that this page shows; see WatchTopology.
+	Revision      uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1174,6 +1177,13 @@ func (x *ListQueuesResponse) GetGroupsLed() []uint64 {
 		return x.GroupsLed
 	}
 	return nil
+}
+
+func (x *ListQueuesResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // GetQueueRequest names a queue.
@@ -1317,7 +1327,10 @@ func (x *GetQueueResponse) GetHistory() []*Sample {
 type DeclareQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The queue. It cannot be exclusive, and must have a name.
-	Queue         *Queue `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Queue *Queue `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Declare it as brokerctl and definitions files do: durable, whatever queue.durable says, and of the default type of
+	// its virtual host unless queue.type is set. Without this or queue.durable, it is transient, and therefore classic.
+	UseDefaults   bool `protobuf:"varint,2,opt,name=use_defaults,json=useDefaults,proto3" json:"use_defaults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1359,11 +1372,22 @@ func (x *DeclareQueueRequest) GetQueue() *Queue {
 	return nil
 }
 
+func (x *DeclareQueueRequest) GetUseDefaults() bool {
+	if x != nil {
+		return x.UseDefaults
+	}
+	return false
+}
+
 // DeclareQueueResponse says what was done.
 type DeclareQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether it is new.
-	Created       bool `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
+	Created bool `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
+	// Its definition, with the type that it has got.
+	Queue *Queue `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Says so if the queue is classic only because it is transient or auto-delete. Empty otherwise.
+	Warning       string `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1403,6 +1427,20 @@ func (x *DeclareQueueResponse) GetCreated() bool {
 		return x.Created
 	}
 	return false
+}
+
+func (x *DeclareQueueResponse) GetQueue() *Queue {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *DeclareQueueResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // DeleteQueueRequest names a queue.
@@ -2880,7 +2918,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"or_failing\x18\x0e \x01(\bR\torFailing\x12!\n" +
 	"\fstreams_only\x18\x0f \x01(\bR\vstreamsOnly\x12.\n" +
-	"\x13with_stream_details\x18\x10 \x01(\bR\x11withStreamDetails\"\xd8\x01\n" +
+	"\x13with_stream_details\x18\x10 \x01(\bR\x11withStreamDetails\"\xf4\x01\n" +
 	"\x12ListQueuesResponse\x12/\n" +
 	"\x06queues\x18\x01 \x03(\v2\x17.brokerd.admin.v1.QueueR\x06queues\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
@@ -2888,7 +2926,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"total_size\x18\x03 \x01(\x04R\ttotalSize\x12+\n" +
 	"\x11unreachable_nodes\x18\x04 \x03(\tR\x10unreachableNodes\x12\x1d\n" +
 	"\n" +
-	"groups_led\x18\x05 \x03(\x04R\tgroupsLed\"^\n" +
+	"groups_led\x18\x05 \x03(\x04R\tgroupsLed\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\"^\n" +
 	"\x0fGetQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2897,11 +2936,14 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x05queue\x18\x01 \x01(\v2\x17.brokerd.admin.v1.QueueR\x05queue\x12>\n" +
 	"\bsettings\x18\x02 \x03(\v2\".brokerd.admin.v1.EffectiveSettingR\bsettings\x12\x1a\n" +
 	"\bbindings\x18\x03 \x01(\x04R\bbindings\x122\n" +
-	"\ahistory\x18\x04 \x03(\v2\x18.brokerd.admin.v1.SampleR\ahistory\"D\n" +
+	"\ahistory\x18\x04 \x03(\v2\x18.brokerd.admin.v1.SampleR\ahistory\"g\n" +
 	"\x13DeclareQueueRequest\x12-\n" +
-	"\x05queue\x18\x01 \x01(\v2\x17.brokerd.admin.v1.QueueR\x05queue\"0\n" +
+	"\x05queue\x18\x01 \x01(\v2\x17.brokerd.admin.v1.QueueR\x05queue\x12!\n" +
+	"\fuse_defaults\x18\x02 \x01(\bR\vuseDefaults\"y\n" +
 	"\x14DeclareQueueResponse\x12\x18\n" +
-	"\acreated\x18\x01 \x01(\bR\acreated\"\x90\x01\n" +
+	"\acreated\x18\x01 \x01(\bR\acreated\x12-\n" +
+	"\x05queue\x18\x02 \x01(\v2\x17.brokerd.admin.v1.QueueR\x05queue\x12\x18\n" +
+	"\awarning\x18\x03 \x01(\tR\awarning\"\x90\x01\n" +
 	"\x12DeleteQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -3133,60 +3175,61 @@ var file_proto_admin_v1_queue_proto_depIdxs = []int32{
 	39, // 13: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
 	40, // 14: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
 	3,  // 15: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
-	35, // 16: brokerd.admin.v1.DeleteQueueResponse.kept_since:type_name -> google.protobuf.Timestamp
-	35, // 17: brokerd.admin.v1.PurgeQueueResponse.kept_since:type_name -> google.protobuf.Timestamp
-	1,  // 18: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
-	41, // 19: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	42, // 20: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	24, // 21: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
-	24, // 22: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
-	2,  // 23: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
-	42, // 24: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	41, // 25: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	34, // 26: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	43, // 27: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	43, // 28: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
-	6,  // 29: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
-	8,  // 30: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
-	29, // 31: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
-	10, // 32: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
-	12, // 33: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
-	14, // 34: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
-	16, // 35: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
-	18, // 36: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
-	20, // 37: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
-	22, // 38: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
-	25, // 39: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
-	27, // 40: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	44, // 41: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
-	45, // 42: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
-	46, // 43: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
-	47, // 44: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
-	48, // 45: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
-	49, // 46: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
-	7,  // 47: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	9,  // 48: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	30, // 49: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
-	11, // 50: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	13, // 51: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	15, // 52: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	17, // 53: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	19, // 54: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	21, // 55: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	23, // 56: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
-	26, // 57: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	28, // 58: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	50, // 59: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
-	51, // 60: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
-	52, // 61: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
-	53, // 62: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
-	54, // 63: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
-	55, // 64: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
-	47, // [47:65] is the sub-list for method output_type
-	29, // [29:47] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	3,  // 16: brokerd.admin.v1.DeclareQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
+	35, // 17: brokerd.admin.v1.DeleteQueueResponse.kept_since:type_name -> google.protobuf.Timestamp
+	35, // 18: brokerd.admin.v1.PurgeQueueResponse.kept_since:type_name -> google.protobuf.Timestamp
+	1,  // 19: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
+	41, // 20: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	42, // 21: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	24, // 22: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
+	24, // 23: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
+	2,  // 24: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
+	42, // 25: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	41, // 26: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	34, // 27: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	43, // 28: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	43, // 29: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
+	6,  // 30: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
+	8,  // 31: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
+	29, // 32: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
+	10, // 33: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
+	12, // 34: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
+	14, // 35: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
+	16, // 36: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
+	18, // 37: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
+	20, // 38: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
+	22, // 39: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
+	25, // 40: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
+	27, // 41: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
+	44, // 42: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
+	45, // 43: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
+	46, // 44: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
+	47, // 45: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
+	48, // 46: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
+	49, // 47: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
+	7,  // 48: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	9,  // 49: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	30, // 50: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	11, // 51: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	13, // 52: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	15, // 53: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	17, // 54: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	19, // 55: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	21, // 56: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	23, // 57: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
+	26, // 58: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	28, // 59: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	50, // 60: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
+	51, // 61: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
+	52, // 62: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
+	53, // 63: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
+	54, // 64: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
+	55, // 65: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
+	48, // [48:66] is the sub-list for method output_type
+	30, // [30:48] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_queue_proto_init() }

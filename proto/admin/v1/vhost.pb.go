@@ -323,8 +323,10 @@ type ListVHostsResponse struct {
 	TotalSize uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
 	// Names of the nodes that did not answer in time; their figures are missing.
 	UnreachableNodes []string `protobuf:"bytes,4,rep,name=unreachable_nodes,json=unreachableNodes,proto3" json:"unreachable_nodes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Revision of the topology that this page shows; see WatchTopology.
+	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVHostsResponse) Reset() {
@@ -383,6 +385,13 @@ func (x *ListVHostsResponse) GetUnreachableNodes() []string {
 		return x.UnreachableNodes
 	}
 	return nil
+}
+
+func (x *ListVHostsResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // GetVHostRequest names a virtual host.
@@ -733,13 +742,14 @@ const file_proto_admin_v1_vhost_proto_rawDesc = "" +
 	"\vname_prefix\x18\x03 \x01(\tR\n" +
 	"namePrefix\x12\x1d\n" +
 	"\n" +
-	"name_regex\x18\x04 \x01(\tR\tnameRegex\"\xb9\x01\n" +
+	"name_regex\x18\x04 \x01(\tR\tnameRegex\"\xd5\x01\n" +
 	"\x12ListVHostsResponse\x12/\n" +
 	"\x06vhosts\x18\x01 \x03(\v2\x17.brokerd.admin.v1.VHostR\x06vhosts\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
 	"\n" +
 	"total_size\x18\x03 \x01(\x04R\ttotalSize\x12+\n" +
-	"\x11unreachable_nodes\x18\x04 \x03(\tR\x10unreachableNodes\"g\n" +
+	"\x11unreachable_nodes\x18\x04 \x03(\tR\x10unreachableNodes\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\"g\n" +
 	"\x0fGetVHostRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\x12\x1d\n" +

@@ -23,6 +23,273 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// WatchTopologyRequest says which changes to send.
+type WatchTopologyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only changes of this virtual host, which need not exist; empty means all.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Send the changes after this revision of a list or an earlier watch; 0 means after the current one.
+	AfterRevision uint64 `protobuf:"varint,2,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchTopologyRequest) Reset() {
+	*x = WatchTopologyRequest{}
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchTopologyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchTopologyRequest) ProtoMessage() {}
+
+func (x *WatchTopologyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchTopologyRequest.ProtoReflect.Descriptor instead.
+func (*WatchTopologyRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *WatchTopologyRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *WatchTopologyRequest) GetAfterRevision() uint64 {
+	if x != nil {
+		return x.AfterRevision
+	}
+	return 0
+}
+
+// WatchTopologyResponse is the next changes.
+type WatchTopologyResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All changes up to this revision have now been sent. Revisions of one cluster rise, but not by one.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The changes in order, or none if only the revision has moved on.
+	Changes []*TopologyChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The last changes may belong to a later revision, such as one definitions file, whose rest comes next. A copy is exactly
+	// the topology at the revision only after a response without this. A resumed watch repeats that revision from its start.
+	Fragment      bool `protobuf:"varint,3,opt,name=fragment,proto3" json:"fragment,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchTopologyResponse) Reset() {
+	*x = WatchTopologyResponse{}
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchTopologyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchTopologyResponse) ProtoMessage() {}
+
+func (x *WatchTopologyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchTopologyResponse.ProtoReflect.Descriptor instead.
+func (*WatchTopologyResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *WatchTopologyResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *WatchTopologyResponse) GetChanges() []*TopologyChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *WatchTopologyResponse) GetFragment() bool {
+	if x != nil {
+		return x.Fragment
+	}
+	return false
+}
+
+// TopologyChange is an object that was created, changed or deleted. Each deletion that follows from another is a change too.
+type TopologyChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The object is gone. Otherwise it is new, or replaces the one of that name.
+	Deleted bool `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// Its definition, with its owner and a queue's id. It has no figures, nodes or effective policy.
+	//
+	// Types that are valid to be assigned to Object:
+	//
+	//	*TopologyChange_Vhost
+	//	*TopologyChange_Exchange
+	//	*TopologyChange_Queue
+	//	*TopologyChange_Binding
+	//	*TopologyChange_Policy
+	Object        isTopologyChange_Object `protobuf_oneof:"object"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopologyChange) Reset() {
+	*x = TopologyChange{}
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopologyChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopologyChange) ProtoMessage() {}
+
+func (x *TopologyChange) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopologyChange.ProtoReflect.Descriptor instead.
+func (*TopologyChange) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TopologyChange) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+func (x *TopologyChange) GetObject() isTopologyChange_Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *TopologyChange) GetVhost() *VHost {
+	if x != nil {
+		if x, ok := x.Object.(*TopologyChange_Vhost); ok {
+			return x.Vhost
+		}
+	}
+	return nil
+}
+
+func (x *TopologyChange) GetExchange() *Exchange {
+	if x != nil {
+		if x, ok := x.Object.(*TopologyChange_Exchange); ok {
+			return x.Exchange
+		}
+	}
+	return nil
+}
+
+func (x *TopologyChange) GetQueue() *Queue {
+	if x != nil {
+		if x, ok := x.Object.(*TopologyChange_Queue); ok {
+			return x.Queue
+		}
+	}
+	return nil
+}
+
+func (x *TopologyChange) GetBinding() *Binding {
+	if x != nil {
+		if x, ok := x.Object.(*TopologyChange_Binding); ok {
+			return x.Binding
+		}
+	}
+	return nil
+}
+
+func (x *TopologyChange) GetPolicy() *Policy {
+	if x != nil {
+		if x, ok := x.Object.(*TopologyChange_Policy); ok {
+			return x.Policy
+		}
+	}
+	return nil
+}
+
+type isTopologyChange_Object interface {
+	isTopologyChange_Object()
+}
+
+type TopologyChange_Vhost struct {
+	// A virtual host.
+	Vhost *VHost `protobuf:"bytes,2,opt,name=vhost,proto3,oneof"`
+}
+
+type TopologyChange_Exchange struct {
+	// An exchange.
+	Exchange *Exchange `protobuf:"bytes,3,opt,name=exchange,proto3,oneof"`
+}
+
+type TopologyChange_Queue struct {
+	// A queue or stream.
+	Queue *Queue `protobuf:"bytes,4,opt,name=queue,proto3,oneof"`
+}
+
+type TopologyChange_Binding struct {
+	// A binding. All its fields but the owner identify it.
+	Binding *Binding `protobuf:"bytes,5,opt,name=binding,proto3,oneof"`
+}
+
+type TopologyChange_Policy struct {
+	// A policy or operator policy.
+	Policy *Policy `protobuf:"bytes,6,opt,name=policy,proto3,oneof"`
+}
+
+func (*TopologyChange_Vhost) isTopologyChange_Object() {}
+
+func (*TopologyChange_Exchange) isTopologyChange_Object() {}
+
+func (*TopologyChange_Queue) isTopologyChange_Object() {}
+
+func (*TopologyChange_Binding) isTopologyChange_Object() {}
+
+func (*TopologyChange_Policy) isTopologyChange_Object() {}
+
 // WatchEventsRequest says which events to send.
 type WatchEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -38,7 +305,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[0]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -50,7 +317,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[0]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -63,7 +330,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{0}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WatchEventsRequest) GetPatterns() []string {
@@ -104,7 +371,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -116,7 +383,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -129,7 +396,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{1}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WatchEventsResponse) GetTime() *timestamppb.Timestamp {
@@ -173,7 +440,7 @@ type WatchRatesRequest struct {
 
 func (x *WatchRatesRequest) Reset() {
 	*x = WatchRatesRequest{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -185,7 +452,7 @@ func (x *WatchRatesRequest) String() string {
 func (*WatchRatesRequest) ProtoMessage() {}
 
 func (x *WatchRatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -198,7 +465,7 @@ func (x *WatchRatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRatesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRatesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WatchRatesRequest) GetInterval() *durationpb.Duration {
@@ -230,7 +497,7 @@ type WatchRatesResponse struct {
 
 func (x *WatchRatesResponse) Reset() {
 	*x = WatchRatesResponse{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +509,7 @@ func (x *WatchRatesResponse) String() string {
 func (*WatchRatesResponse) ProtoMessage() {}
 
 func (x *WatchRatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +522,7 @@ func (x *WatchRatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRatesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRatesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WatchRatesResponse) GetTime() *timestamppb.Timestamp {
@@ -318,7 +585,7 @@ type NodeRates struct {
 
 func (x *NodeRates) Reset() {
 	*x = NodeRates{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -330,7 +597,7 @@ func (x *NodeRates) String() string {
 func (*NodeRates) ProtoMessage() {}
 
 func (x *NodeRates) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -343,7 +610,7 @@ func (x *NodeRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRates.ProtoReflect.Descriptor instead.
 func (*NodeRates) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeRates) GetNode() string {
@@ -468,7 +735,7 @@ type WatchLogsRequest struct {
 
 func (x *WatchLogsRequest) Reset() {
 	*x = WatchLogsRequest{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +747,7 @@ func (x *WatchLogsRequest) String() string {
 func (*WatchLogsRequest) ProtoMessage() {}
 
 func (x *WatchLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +760,7 @@ func (x *WatchLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLogsRequest.ProtoReflect.Descriptor instead.
 func (*WatchLogsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WatchLogsRequest) GetLevel() string {
@@ -543,7 +810,7 @@ type WatchLogsResponse struct {
 
 func (x *WatchLogsResponse) Reset() {
 	*x = WatchLogsResponse{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +822,7 @@ func (x *WatchLogsResponse) String() string {
 func (*WatchLogsResponse) ProtoMessage() {}
 
 func (x *WatchLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +835,7 @@ func (x *WatchLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLogsResponse.ProtoReflect.Descriptor instead.
 func (*WatchLogsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WatchLogsResponse) GetTime() *timestamppb.Timestamp {
@@ -619,7 +886,7 @@ type LogAttribute struct {
 
 func (x *LogAttribute) Reset() {
 	*x = LogAttribute{}
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +898,7 @@ func (x *LogAttribute) String() string {
 func (*LogAttribute) ProtoMessage() {}
 
 func (x *LogAttribute) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_watch_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_watch_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +911,7 @@ func (x *LogAttribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogAttribute.ProtoReflect.Descriptor instead.
 func (*LogAttribute) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_watch_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LogAttribute) GetKey() string {
@@ -665,7 +932,22 @@ var File_proto_admin_v1_watch_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/watch.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1aproto/admin/v1/value.proto\"e\n" +
+	"\x1aproto/admin/v1/watch.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproto/admin/v1/binding.proto\x1a\x1dproto/admin/v1/exchange.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1aproto/admin/v1/queue.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1aproto/admin/v1/vhost.proto\"S\n" +
+	"\x14WatchTopologyRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12%\n" +
+	"\x0eafter_revision\x18\x02 \x01(\x04R\rafterRevision\"\x8b\x01\n" +
+	"\x15WatchTopologyResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12:\n" +
+	"\achanges\x18\x02 \x03(\v2 .brokerd.admin.v1.TopologyChangeR\achanges\x12\x1a\n" +
+	"\bfragment\x18\x03 \x01(\bR\bfragment\"\xbb\x02\n" +
+	"\x0eTopologyChange\x12\x18\n" +
+	"\adeleted\x18\x01 \x01(\bR\adeleted\x12/\n" +
+	"\x05vhost\x18\x02 \x01(\v2\x17.brokerd.admin.v1.VHostH\x00R\x05vhost\x128\n" +
+	"\bexchange\x18\x03 \x01(\v2\x1a.brokerd.admin.v1.ExchangeH\x00R\bexchange\x12/\n" +
+	"\x05queue\x18\x04 \x01(\v2\x17.brokerd.admin.v1.QueueH\x00R\x05queue\x125\n" +
+	"\abinding\x18\x05 \x01(\v2\x19.brokerd.admin.v1.BindingH\x00R\abinding\x122\n" +
+	"\x06policy\x18\x06 \x01(\v2\x18.brokerd.admin.v1.PolicyH\x00R\x06policyB\b\n" +
+	"\x06object\"e\n" +
 	"\x12WatchEventsRequest\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x1d\n" +
@@ -720,12 +1002,13 @@ const file_proto_admin_v1_watch_proto_rawDesc = "" +
 	"attributes\"6\n" +
 	"\fLogAttribute\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value2\x9f\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value2\x83\x03\n" +
 	"\fWatchService\x12\\\n" +
 	"\vWatchEvents\x12$.brokerd.admin.v1.WatchEventsRequest\x1a%.brokerd.admin.v1.WatchEventsResponse0\x01\x12Y\n" +
 	"\n" +
 	"WatchRates\x12#.brokerd.admin.v1.WatchRatesRequest\x1a$.brokerd.admin.v1.WatchRatesResponse0\x01\x12V\n" +
-	"\tWatchLogs\x12\".brokerd.admin.v1.WatchLogsRequest\x1a#.brokerd.admin.v1.WatchLogsResponse0\x01B3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
+	"\tWatchLogs\x12\".brokerd.admin.v1.WatchLogsRequest\x1a#.brokerd.admin.v1.WatchLogsResponse0\x01\x12b\n" +
+	"\rWatchTopology\x12&.brokerd.admin.v1.WatchTopologyRequest\x1a'.brokerd.admin.v1.WatchTopologyResponse0\x01B3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_proto_admin_v1_watch_proto_rawDescOnce sync.Once
@@ -739,45 +1022,61 @@ func file_proto_admin_v1_watch_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_watch_proto_rawDescData
 }
 
-var file_proto_admin_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_proto_admin_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_admin_v1_watch_proto_goTypes = []any{
-	(*WatchEventsRequest)(nil),    // 0: brokerd.admin.v1.WatchEventsRequest
-	(*WatchEventsResponse)(nil),   // 1: brokerd.admin.v1.WatchEventsResponse
-	(*WatchRatesRequest)(nil),     // 2: brokerd.admin.v1.WatchRatesRequest
-	(*WatchRatesResponse)(nil),    // 3: brokerd.admin.v1.WatchRatesResponse
-	(*NodeRates)(nil),             // 4: brokerd.admin.v1.NodeRates
-	(*WatchLogsRequest)(nil),      // 5: brokerd.admin.v1.WatchLogsRequest
-	(*WatchLogsResponse)(nil),     // 6: brokerd.admin.v1.WatchLogsResponse
-	(*LogAttribute)(nil),          // 7: brokerd.admin.v1.LogAttribute
-	nil,                           // 8: brokerd.admin.v1.WatchEventsResponse.DetailsEntry
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 10: google.protobuf.Duration
-	(*ObjectCounts)(nil),          // 11: brokerd.admin.v1.ObjectCounts
-	(*MessageCounts)(nil),         // 12: brokerd.admin.v1.MessageCounts
-	(*Value)(nil),                 // 13: brokerd.admin.v1.Value
+	(*WatchTopologyRequest)(nil),  // 0: brokerd.admin.v1.WatchTopologyRequest
+	(*WatchTopologyResponse)(nil), // 1: brokerd.admin.v1.WatchTopologyResponse
+	(*TopologyChange)(nil),        // 2: brokerd.admin.v1.TopologyChange
+	(*WatchEventsRequest)(nil),    // 3: brokerd.admin.v1.WatchEventsRequest
+	(*WatchEventsResponse)(nil),   // 4: brokerd.admin.v1.WatchEventsResponse
+	(*WatchRatesRequest)(nil),     // 5: brokerd.admin.v1.WatchRatesRequest
+	(*WatchRatesResponse)(nil),    // 6: brokerd.admin.v1.WatchRatesResponse
+	(*NodeRates)(nil),             // 7: brokerd.admin.v1.NodeRates
+	(*WatchLogsRequest)(nil),      // 8: brokerd.admin.v1.WatchLogsRequest
+	(*WatchLogsResponse)(nil),     // 9: brokerd.admin.v1.WatchLogsResponse
+	(*LogAttribute)(nil),          // 10: brokerd.admin.v1.LogAttribute
+	nil,                           // 11: brokerd.admin.v1.WatchEventsResponse.DetailsEntry
+	(*VHost)(nil),                 // 12: brokerd.admin.v1.VHost
+	(*Exchange)(nil),              // 13: brokerd.admin.v1.Exchange
+	(*Queue)(nil),                 // 14: brokerd.admin.v1.Queue
+	(*Binding)(nil),               // 15: brokerd.admin.v1.Binding
+	(*Policy)(nil),                // 16: brokerd.admin.v1.Policy
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
+	(*ObjectCounts)(nil),          // 19: brokerd.admin.v1.ObjectCounts
+	(*MessageCounts)(nil),         // 20: brokerd.admin.v1.MessageCounts
+	(*Value)(nil),                 // 21: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_watch_proto_depIdxs = []int32{
-	9,  // 0: brokerd.admin.v1.WatchEventsResponse.time:type_name -> google.protobuf.Timestamp
-	8,  // 1: brokerd.admin.v1.WatchEventsResponse.details:type_name -> brokerd.admin.v1.WatchEventsResponse.DetailsEntry
-	10, // 2: brokerd.admin.v1.WatchRatesRequest.interval:type_name -> google.protobuf.Duration
-	9,  // 3: brokerd.admin.v1.WatchRatesResponse.time:type_name -> google.protobuf.Timestamp
-	4,  // 4: brokerd.admin.v1.WatchRatesResponse.nodes:type_name -> brokerd.admin.v1.NodeRates
-	11, // 5: brokerd.admin.v1.NodeRates.objects:type_name -> brokerd.admin.v1.ObjectCounts
-	12, // 6: brokerd.admin.v1.NodeRates.messages:type_name -> brokerd.admin.v1.MessageCounts
-	9,  // 7: brokerd.admin.v1.WatchLogsResponse.time:type_name -> google.protobuf.Timestamp
-	7,  // 8: brokerd.admin.v1.WatchLogsResponse.attributes:type_name -> brokerd.admin.v1.LogAttribute
-	13, // 9: brokerd.admin.v1.WatchEventsResponse.DetailsEntry.value:type_name -> brokerd.admin.v1.Value
-	0,  // 10: brokerd.admin.v1.WatchService.WatchEvents:input_type -> brokerd.admin.v1.WatchEventsRequest
-	2,  // 11: brokerd.admin.v1.WatchService.WatchRates:input_type -> brokerd.admin.v1.WatchRatesRequest
-	5,  // 12: brokerd.admin.v1.WatchService.WatchLogs:input_type -> brokerd.admin.v1.WatchLogsRequest
-	1,  // 13: brokerd.admin.v1.WatchService.WatchEvents:output_type -> brokerd.admin.v1.WatchEventsResponse
-	3,  // 14: brokerd.admin.v1.WatchService.WatchRates:output_type -> brokerd.admin.v1.WatchRatesResponse
-	6,  // 15: brokerd.admin.v1.WatchService.WatchLogs:output_type -> brokerd.admin.v1.WatchLogsResponse
-	13, // [13:16] is the sub-list for method output_type
-	10, // [10:13] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	2,  // 0: brokerd.admin.v1.WatchTopologyResponse.changes:type_name -> brokerd.admin.v1.TopologyChange
+	12, // 1: brokerd.admin.v1.TopologyChange.vhost:type_name -> brokerd.admin.v1.VHost
+	13, // 2: brokerd.admin.v1.TopologyChange.exchange:type_name -> brokerd.admin.v1.Exchange
+	14, // 3: brokerd.admin.v1.TopologyChange.queue:type_name -> brokerd.admin.v1.Queue
+	15, // 4: brokerd.admin.v1.TopologyChange.binding:type_name -> brokerd.admin.v1.Binding
+	16, // 5: brokerd.admin.v1.TopologyChange.policy:type_name -> brokerd.admin.v1.Policy
+	17, // 6: brokerd.admin.v1.WatchEventsResponse.time:type_name -> google.protobuf.Timestamp
+	11, // 7: brokerd.admin.v1.WatchEventsResponse.details:type_name -> brokerd.admin.v1.WatchEventsResponse.DetailsEntry
+	18, // 8: brokerd.admin.v1.WatchRatesRequest.interval:type_name -> google.protobuf.Duration
+	17, // 9: brokerd.admin.v1.WatchRatesResponse.time:type_name -> google.protobuf.Timestamp
+	7,  // 10: brokerd.admin.v1.WatchRatesResponse.nodes:type_name -> brokerd.admin.v1.NodeRates
+	19, // 11: brokerd.admin.v1.NodeRates.objects:type_name -> brokerd.admin.v1.ObjectCounts
+	20, // 12: brokerd.admin.v1.NodeRates.messages:type_name -> brokerd.admin.v1.MessageCounts
+	17, // 13: brokerd.admin.v1.WatchLogsResponse.time:type_name -> google.protobuf.Timestamp
+	10, // 14: brokerd.admin.v1.WatchLogsResponse.attributes:type_name -> brokerd.admin.v1.LogAttribute
+	21, // 15: brokerd.admin.v1.WatchEventsResponse.DetailsEntry.value:type_name -> brokerd.admin.v1.Value
+	3,  // 16: brokerd.admin.v1.WatchService.WatchEvents:input_type -> brokerd.admin.v1.WatchEventsRequest
+	5,  // 17: brokerd.admin.v1.WatchService.WatchRates:input_type -> brokerd.admin.v1.WatchRatesRequest
+	8,  // 18: brokerd.admin.v1.WatchService.WatchLogs:input_type -> brokerd.admin.v1.WatchLogsRequest
+	0,  // 19: brokerd.admin.v1.WatchService.WatchTopology:input_type -> brokerd.admin.v1.WatchTopologyRequest
+	4,  // 20: brokerd.admin.v1.WatchService.WatchEvents:output_type -> brokerd.admin.v1.WatchEventsResponse
+	6,  // 21: brokerd.admin.v1.WatchService.WatchRates:output_type -> brokerd.admin.v1.WatchRatesResponse
+	9,  // 22: brokerd.admin.v1.WatchService.WatchLogs:output_type -> brokerd.admin.v1.WatchLogsResponse
+	1,  // 23: brokerd.admin.v1.WatchService.WatchTopology:output_type -> brokerd.admin.v1.WatchTopologyResponse
+	20, // [20:24] is the sub-list for method output_type
+	16, // [16:20] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_watch_proto_init() }
@@ -785,14 +1084,26 @@ func file_proto_admin_v1_watch_proto_init() {
 	if File_proto_admin_v1_watch_proto != nil {
 		return
 	}
+	file_proto_admin_v1_binding_proto_init()
+	file_proto_admin_v1_exchange_proto_init()
+	file_proto_admin_v1_policy_proto_init()
+	file_proto_admin_v1_queue_proto_init()
 	file_proto_admin_v1_value_proto_init()
+	file_proto_admin_v1_vhost_proto_init()
+	file_proto_admin_v1_watch_proto_msgTypes[2].OneofWrappers = []any{
+		(*TopologyChange_Vhost)(nil),
+		(*TopologyChange_Exchange)(nil),
+		(*TopologyChange_Queue)(nil),
+		(*TopologyChange_Binding)(nil),
+		(*TopologyChange_Policy)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_watch_proto_rawDesc), len(file_proto_admin_v1_watch_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

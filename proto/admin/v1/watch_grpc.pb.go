@@ -19,17 +19,18 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	WatchService_WatchEvents_FullMethodName = "/brokerd.admin.v1.WatchService/WatchEvents"
-	WatchService_WatchRates_FullMethodName  = "/brokerd.admin.v1.WatchService/WatchRates"
-	WatchService_WatchLogs_FullMethodName   = "/brokerd.admin.v1.WatchService/WatchLogs"
+	WatchService_WatchEvents_FullMethodName   = "/brokerd.admin.v1.WatchService/WatchEvents"
+	WatchService_WatchRates_FullMethodName    = "/brokerd.admin.v1.WatchService/WatchRates"
+	WatchService_WatchLogs_FullMethodName     = "/brokerd.admin.v1.WatchService/WatchLogs"
+	WatchService_WatchTopology_FullMethodName = "/brokerd.admin.v1.WatchService/WatchTopology"
 )
 
 // WatchServiceClient is the client API for WatchService service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// WatchService streams what happens. It needs the tag monitoring; logs need administrator. A reader that is too slow is cut off with
-// RESOURCE_EXHAUSTED.
+// WatchService streams what happens. It needs the tag monitoring; logs need administrator. For the topology of one virtual host,
+// the tag management and a permission there suffice. A reader that is too slow is cut off with RESOURCE_EXHAUSTED.
 type WatchServiceClient interface {
 	// WatchEvents streams what happens: queue.created, connection.closed and so on.
 	WatchEvents(ctx context.Context, in *WatchEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchEventsResponse], error)
@@ -37,6 +38,14 @@ type WatchServiceClient interface {
 	WatchRates(ctx context.Context, in *WatchRatesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchRatesResponse], error)
 	// WatchLogs streams log lines.
 	WatchLogs(ctx context.Context, in *WatchLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchLogsResponse], error)
+	// WatchTopology streams each change of virtual hosts, exchanges, queues, bindings and policies, in order and without a gap.
+	//
+	// To keep a copy, read the lists by name, and watch after the lowest revision of their pages. Put or delete each object that
+	// arrives; the copy may have that change already. When the stream breaks, resume after the last revision that it has named,
+	// on any node. OUT_OF_RANGE means that the node no longer has the changes since then, or belongs to another cluster: list again.
+	//
+	// The first response comes at once, and one at least every five seconds. A node that is cut off ends the call with UNAVAILABLE.
+	WatchTopology(ctx context.Context, in *WatchTopologyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchTopologyResponse], error)
 }
 
 type watchServiceClient struct {
@@ -104,12 +113,31 @@ func (c *watchServiceClient) WatchLogs(ctx context.Context, in *WatchLogsRequest
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type WatchService_WatchLogsClient = grpc.ServerStreamingClient[WatchLogsResponse]
 
+func (c *watchServiceClient) WatchTopology(ctx context.Context, in *WatchTopologyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchTopologyResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &WatchService_ServiceDesc.Streams[3], WatchService_WatchTopology_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchTopologyRequest, WatchTopologyResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type WatchService_WatchTopologyClient = grpc.ServerStreamingClient[WatchTopologyResponse]
+
 // WatchServiceServer is the server API for WatchService service.
 // All implementations must embed UnimplementedWatchServiceServer
 // for forward compatibility.
 //
-// WatchService streams what happens. It needs the tag monitoring; logs need administrator. A reader that is too slow is cut off with
-// RESOURCE_EXHAUSTED.
+// WatchService streams what happens. It needs the tag monitoring; logs need administrator. For the topology of one virtual host,
+// the tag management and a permission there suffice. A reader that is too slow is cut off with RESOURCE_EXHAUSTED.
 type WatchServiceServer interface {
 	// WatchEvents streams what happens: queue.created, connection.closed and so on.
 	WatchEvents(*WatchEventsRequest, grpc.ServerStreamingServer[WatchEventsResponse]) error
@@ -117,6 +145,14 @@ type WatchServiceServer interface {
 	WatchRates(*WatchRatesRequest, grpc.ServerStreamingServer[WatchRatesResponse]) error
 	// WatchLogs streams log lines.
 	WatchLogs(*WatchLogsRequest, grpc.ServerStreamingServer[WatchLogsResponse]) error
+	// WatchTopology streams each change of virtual hosts, exchanges, queues, bindings and policies, in order and without a gap.
+	//
+	// To keep a copy, read the lists by name, and watch after the lowest revision of their pages. Put or delete each object that
+	// arrives; the copy may have that change already. When the stream breaks, resume after the last revision that it has named,
+	// on any node. OUT_OF_RANGE means that the node no longer has the changes since then, or belongs to another cluster: list again.
+	//
+	// The first response comes at once, and one at least every five seconds. A node that is cut off ends the call with UNAVAILABLE.
+	WatchTopology(*WatchTopologyRequest, grpc.ServerStreamingServer[WatchTopologyResponse]) error
 	mustEmbedUnimplementedWatchServiceServer()
 }
 
@@ -135,6 +171,9 @@ func (UnimplementedWatchServiceServer) WatchRates(*WatchRatesRequest, grpc.Serve
 }
 func (UnimplementedWatchServiceServer) WatchLogs(*WatchLogsRequest, grpc.ServerStreamingServer[WatchLogsResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchLogs not implemented")
+}
+func (UnimplementedWatchServiceServer) WatchTopology(*WatchTopologyRequest, grpc.ServerStreamingServer[WatchTopologyResponse]) error {
+	return status.Error(codes.Unimplemented, "method WatchTopology not implemented")
 }
 func (UnimplementedWatchServiceServer) mustEmbedUnimplementedWatchServiceServer() {}
 func (UnimplementedWatchServiceServer) testEmbeddedByValue()                      {}
@@ -190,6 +229,17 @@ func _WatchService_WatchLogs_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type WatchService_WatchLogsServer = grpc.ServerStreamingServer[WatchLogsResponse]
 
+func _WatchService_WatchTopology_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchTopologyRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(WatchServiceServer).WatchTopology(m, &grpc.GenericServerStream[WatchTopologyRequest, WatchTopologyResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type WatchService_WatchTopologyServer = grpc.ServerStreamingServer[WatchTopologyResponse]
+
 // WatchService_ServiceDesc is the grpc.ServiceDesc for WatchService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -211,6 +261,11 @@ var WatchService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "WatchLogs",
 			Handler:       _WatchService_WatchLogs_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "WatchTopology",
+			Handler:       _WatchService_WatchTopology_Handler,
 			ServerStreams: true,
 		},
 	},
