@@ -235,6 +235,8 @@ type Subscription struct {
 	Unleased  bool       // the queue's lease does not apply, because the protocol must not repeat a delivery
 	Relay     bool       // what the consumer holds when it ends is no failed delivery; see RelayArgument
 
+	Unthrottled bool // see queue.Consumer
+
 	// Reading, if set, requires a stream. Arguments are then only shown, not interpreted.
 	Reading *queue.Reading
 	// Chunks, if set, is the credit of a Packed Reading: each piece takes 1. After adding to it the
@@ -279,7 +281,7 @@ func (d *Deliveries) Consume(name string, m Subscription) (err error) {
 	c.relay = (m.Relay || relay.Equal(wire.Bool(true))) && args.Reading == nil
 	c.every = d.limitOf(ackTimeoutKey{h, c}).interval()
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
-		Shared: &d.shared, Patient: m.Patient, FailsOver: m.Relay, Stream: args.Reading}
+		Shared: &d.shared, Patient: m.Patient, FailsOver: m.Relay, Unthrottled: m.Unthrottled, Stream: args.Reading}
 	if c.Gate = m.Gate; c.Gate != nil {
 		c.Metered, c.Credit = true, c.Gate.Credit
 	}

@@ -226,7 +226,7 @@ func (p *pool) dial(ctx context.Context, l lane) (link.Conn, error) {
 
 func (s *Service) dial(ctx context.Context, sp *spec, l lane, uris []link.URI) (link.Conn, error) {
 	c, err := s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: l.vhost, AMQP10: l.amqp10, Author: meta.Author{Name: sp.ID, Administrator: true},
-		Authorities: sp.authorities()})
+		Authorities: sp.authorities(), Unthrottled: sp.Phase == aborting})
 	if err != nil || l.side == here {
 		return c, err
 	}

@@ -333,6 +333,9 @@ type Consumer struct {
 	// FailsOver means that another node takes over the client's work if its node is out of reach, so
 	// the queue must not keep its deliveries.
 	FailsOver bool
+	// Unthrottled marks a consumer that empties the queue into another broker. Its messages do not
+	// count against Settings.DeliveryRate, and it waits for that rate only beside other consumers.
+	Unthrottled bool
 	// Lost is set before Cancel if the consumer's node is unreachable. Such a consumer may return.
 	Lost atomic.Bool
 

@@ -76,7 +76,7 @@ func (gt *gets) serve() {
 			}
 		}
 		if !g.ok {
-			if q.may(deliver) && !q.throttle.exhausted() && gt.recall(g) {
+			if q.may(deliver) && !q.throttle.empty() && gt.recall(g) {
 				return
 			}
 			q.totals[msgstat.GotNothing]++

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -126,7 +127,7 @@ func (t *throttle) earn() {
 
 // allow returns how many of n messages may be delivered now.
 func (t *throttle) allow(n int) int {
-	if t == nil {
+	if t == nil || t.lifted() {
 		return n
 	}
 	return min(n, int(t.tokens))
@@ -140,8 +141,17 @@ func (t *throttle) spend(n int) {
 	}
 }
 
-// exhausted reports whether the next delivery must wait.
-func (t *throttle) exhausted() bool { return t != nil && t.tokens < 1 }
+// empty reports whether the bucket lacks a token for the next delivery.
+func (t *throttle) empty() bool { return t != nil && t.tokens < 1 }
+
+// lifted reports whether the queue has consumers, and the rate applies to none of them.
+func (t *throttle) lifted() bool {
+	list := t.q.consumers.list
+	return len(list) > 0 && !slices.ContainsFunc(list, func(c *Consumer) bool { return !c.Unthrottled })
+}
+
+// exhausted reports whether the next delivery to a consumer must wait.
+func (t *throttle) exhausted() bool { return t.empty() && !t.lifted() }
 
 // holdsBack reports whether the rate stands between a ready message and a consumer with room.
 func (t *throttle) holdsBack() bool {
@@ -156,10 +166,10 @@ func (t *throttle) causesBacklog() bool {
 // refusesGet reports whether a Get must find nothing although messages are ready.
 func (t *throttle) refusesGet() bool {
 	t.refill()
-	if t.exhausted() {
+	if t.empty() {
 		t.q.waits.throttled.Store(t.q.opts.Now())
 	}
-	return t.exhausted()
+	return t.empty()
 }
 
 // stillThrottled is the value of waits.throttled while consumers are waiting for a token.

@@ -181,3 +181,22 @@ func TestRateEarnsNothingOnAStandby(t *testing.T) {
 		q.expect(2*time.Second, 1)
 	})
 }
+
+func TestUnthrottledConsumerLeavesTheRateToOthers(t *testing.T) {
+	withRatedQueue(t, "30/m", func(q *ratedQueue) {
+		s := newSink()
+		q.sinks = append(q.sinks, s)
+		mover := &Consumer{Receiver: s, Prefetch: 100, Unthrottled: true}
+		if err := q.Consume(mover); err != nil {
+			q.t.Fatal(err)
+		}
+		q.expect(0, 100)
+		for _, want := range []bool{true, false} { // the bucket still has its one token
+			if _, _, ok, err := q.Get(true); ok != want || err != nil {
+				q.t.Errorf("basic.get: %t, %v; want %t", ok, err, want)
+			}
+		}
+		q.addConsumer()
+		q.expect(5*time.Second, 102)
+	})
+}

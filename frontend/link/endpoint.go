@@ -217,6 +217,8 @@ type DialOptions struct {
 	// Dedicated promises that the connection gets only one Source or Sink, and lets it end with
 	// that. A local Source can read the connection's exclusive queues only if this is set.
 	Dedicated bool
+	// Unthrottled exempts the sources of a local connection from their queues' delivery rates.
+	Unthrottled bool
 	// AMQP10 makes a remote connection speak AMQP 1.0. It then takes no Call. Its sinks attach to
 	// Address10. So do its sources, unless their Subscription names a queue.
 	AMQP10    bool

@@ -166,7 +166,7 @@ func (c *localConn) Source(_ context.Context, s Subscription) (Source, error) {
 	e.subscription = s
 	e.cancelled, e.cancel = context.WithCancel(context.Background())
 	err = e.local.Consume(s.Queue, s.Prefetch, frontend.Subscription{Tag: s.Tag, NoAck: s.NoAck, Exclusive: s.Exclusive, Arguments: s.Arguments,
-		Unleased: true, Relay: true})
+		Unleased: true, Relay: true, Unthrottled: c.opts.Unthrottled})
 	if err != nil {
 		e.Close()
 		return nil, err

@@ -64,7 +64,7 @@ func (c *consumer) attachment(to Leader) *attachment {
 	a := &attachment{of: c, to: to}
 	k := c.client
 	a.Consumer = queue.Consumer{Tag: k.Tag, NoAck: k.NoAck, Exclusive: k.Exclusive, Priority: k.Priority, Prefetch: k.Prefetch,
-		Shared: k.Shared, Metered: k.Metered, Credit: k.Credit, FailsOver: k.FailsOver, Receiver: a, Tracked: true}
+		Shared: k.Shared, Metered: k.Metered, Credit: k.Credit, FailsOver: k.FailsOver, Unthrottled: k.Unthrottled, Receiver: a, Tracked: true}
 	return a
 }
 

@@ -387,7 +387,7 @@ func (s *clientLink) drop(h *remoteQueue) {
 func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
 		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit(),
-		Metered: c.Metered, FailsOver: c.FailsOver, Reading: encodeReading(c.Stream)}
+		Metered: c.Metered, FailsOver: c.FailsOver, Unthrottled: c.Unthrottled, Reading: encodeReading(c.Stream)}
 	if r, ok := c.Receiver.(resumer); ok && c.NoAck && c.Stream == nil {
 		m.Key, m.Received = r.Resumption()
 	}

@@ -135,7 +135,7 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 	_, own := h.(claimer) // otherwise h is a handle, which must track the deliveries
 	sub := &subscription{s: s, h: h, id: m.Id, inFlight: &s.inFlight}
 	sub.c = queue.Consumer{Tag: m.Tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: m.Priority, Prefetch: int(m.Prefetch),
-		Receiver: sub, Tracked: own, Shared: &sub.shared, Metered: m.Metered, FailsOver: m.FailsOver}
+		Receiver: sub, Tracked: own, Shared: &sub.shared, Metered: m.Metered, FailsOver: m.FailsOver, Unthrottled: m.Unthrottled}
 	if m.Metered {
 		sub.c.Credit = sub.unusedCredit
 	}

@@ -1655,6 +1655,7 @@ type Consumer struct {
 	Key           uint64 `protobuf:"fixed64,15,opt,name=key,proto3" json:"key,omitempty"`
 	Received      uint64 `protobuf:"varint,16,opt,name=received,proto3" json:"received,omitempty"`
 	FailsOver     bool   `protobuf:"varint,17,opt,name=fails_over,json=failsOver,proto3" json:"fails_over,omitempty"` // the queue need not wait for it after a lost link; older nodes never wait
+	Unthrottled   bool   `protobuf:"varint,18,opt,name=unthrottled,proto3" json:"unthrottled,omitempty"`              // the delivery rate is not meant for it; older nodes apply the rate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1804,6 +1805,13 @@ func (x *Consumer) GetReceived() uint64 {
 func (x *Consumer) GetFailsOver() bool {
 	if x != nil {
 		return x.FailsOver
+	}
+	return false
+}
+
+func (x *Consumer) GetUnthrottled() bool {
+	if x != nil {
+		return x.Unthrottled
 	}
 	return false
 }
@@ -3897,7 +3905,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05reign\x18\r \x01(\x04R\x05reign\x12\x18\n" +
 	"\arequest\x18\x0e \x01(\fR\arequest\x12%\n" +
 	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\x12\x16\n" +
-	"\x06ticket\x18\x19 \x01(\x04R\x06ticket\"\xd8\x03\n" +
+	"\x06ticket\x18\x19 \x01(\x04R\x06ticket\"\xfa\x03\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x15\n" +
@@ -3917,7 +3925,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x03key\x18\x0f \x01(\x06R\x03key\x12\x1a\n" +
 	"\breceived\x18\x10 \x01(\x04R\breceived\x12\x1d\n" +
 	"\n" +
-	"fails_over\x18\x11 \x01(\bR\tfailsOver\"\xc2\x01\n" +
+	"fails_over\x18\x11 \x01(\bR\tfailsOver\x12 \n" +
+	"\vunthrottled\x18\x12 \x01(\bR\vunthrottled\"\xc2\x01\n" +
 	"\x06Signal\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.brokerd.peer.v1.SignalKindR\x04kind\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x1a\n" +
