@@ -47,6 +47,7 @@ type Entry struct {
 	// These are set for their kinds.
 	Policy    *meta.Policy
 	Parameter *meta.Parameter
+	Topic     *meta.TopicPermission
 	// Replaces is the value of the other broker's parameter, if it has one.
 	Replaces []byte
 
@@ -73,6 +74,8 @@ func (d *Definitions) Entries(other *Definitions) (list []Entry) {
 				e.NoPassword, e.PasswordThere = i.withheld, ok && len(old.PasswordHash) > 0
 			case *policy:
 				e.Policy = &i.Policy
+			case *topicPermission:
+				e.Topic = &i.TopicPermission
 			case *parameter:
 				e.Parameter = &i.Parameter
 				if old, ok := existing[i.id()].(*parameter); ok {

@@ -184,8 +184,11 @@ func (t Target) link(p parameter) (item, []rules.Lack) {
 
 func (t Target) lackedShovelKeys() []string {
 	keys := []string{"src-exchange-queue", "dest-unroutable", "src-declarations", "dest-declarations"}
+	if t.BeforePatch(4, 3, 5) {
+		keys = append(keys, "src-delete-after-duration")
+	}
 	if t.Before(4, 3) {
-		keys = append(keys, "src-consumer-name", "src-delete-after-duration")
+		keys = append(keys, "src-consumer-name")
 	}
 	if t.Before(4, 0) {
 		keys = append(keys, "src-predeclared", "dest-predeclared")

@@ -49,6 +49,11 @@ func (t Target) Queue(q meta.Queue) (meta.Queue, []rules.Lack) {
 	if kind != implied && q.Role() == meta.RoleOrdinary {
 		lacks = append(lacks, rules.Lack{Feature: "a declaration without x-queue-type " + kind, Outcome: "is refused there"})
 	}
+	if !q.Durable && !q.Exclusive && t.Denies(rules.TransientQueues) {
+		q.Durable = true
+		lacks = append(lacks, rules.Lack{Feature: "a queue that is neither durable nor exclusive",
+			Outcome: "becomes durable, and applications must declare it so", Refused: true})
+	}
 	if kind == classic && t.Before(3, 11) { // there, a named type does not match a missing one
 		args = slices.DeleteFunc(args, func(f wire.Field) bool { return f.Name == queueType && guessed })
 	} else {
@@ -71,9 +76,16 @@ var exchangePlugins = map[string]string{
 	routers.JMSTopic: "jms_topic_exchange", routers.Upstream: "federation",
 }
 
+// TakesExchange reports whether the target has the type of an exchange.
+func (t Target) TakesExchange(x *meta.Exchange) bool {
+	taken, _ := t.exchange(&exchange{Exchange: *x})
+	return taken != nil
+}
+
 func (t Target) exchange(x *exchange) (_ item, lacks []rules.Lack) {
 	feature, stays := "the type "+x.Type, true
-	if plugin := exchangePlugins[x.Type]; plugin != "" {
+	inCore := x.Type == routers.ModulusHash && !t.Before(4, 3)
+	if plugin := exchangePlugins[x.Type]; plugin != "" && !inCore {
 		lacks, stays = t.Needs(feature, plugin)
 	} else if x.Type == routers.LocalRandom && t.Before(4, 0) {
 		lacks, stays = []rules.Lack{refusedLack(feature)}, false

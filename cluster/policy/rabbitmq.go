@@ -2,11 +2,11 @@ package policy
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/release"
 )
 
 // RabbitMQ is a server from or to which queues are migrated. Its API reports policies and arguments, but
@@ -15,12 +15,35 @@ type RabbitMQ struct {
 	Version      string   // an unknown one counts as 4.2
 	Deduplicates bool     // it has the plugin rabbitmq_message_deduplication
 	Plugins      []string // the enabled ones; nil if they are unknown
+	// Permits holds the deprecated features about which it has said whether they may be used.
+	Permits map[string]bool
+}
+
+// Features that RabbitMQ has deprecated, by its names. From 4.3 on it denies them by default.
+const (
+	GlobalPrefetch  = "global_qos"
+	MasterLocator   = "queue_master_locator"
+	TransientQueues = "transient_nonexcl_queues"
+)
+
+// Denies reports whether a deprecated feature is switched off at r.
+func (r RabbitMQ) Denies(feature string) bool {
+	if permitted, known := r.Permits[feature]; known {
+		return !permitted
+	}
+	return !r.Before(4, 3)
 }
 
 // Before reports whether r is older than a release.
 func (r RabbitMQ) Before(major, minor int) bool {
-	a, b := release.Series(cmp.Or(r.Version, "4.2"))
-	return a < major || (a == major && b < minor)
+	return r.BeforePatch(major, minor, 0)
+}
+
+// BeforePatch is Before for a release within a series.
+func (r RabbitMQ) BeforePatch(major, minor, patch int) bool {
+	var own series
+	_, _ = fmt.Sscanf(cmp.Or(r.Version, "4.2"), "%d.%d.%d", &own[0], &own[1], &own[2]) // a missing number is 0
+	return slices.Compare(own[:], []int{major, minor, patch}) < 0
 }
 
 // Resolve returns the settings of a queue or exchange at r. e holds what r's policies give to it.

@@ -37,10 +37,12 @@ func (r RabbitMQ) Needs(feature, plugin string) (_ []Lack, stays bool) {
 	return []Lack{{feature, LeftOut, true}}, false
 }
 
-// series is a major and a minor version of RabbitMQ. The zero value stands for none.
-type series [2]int
+// series is a major, a minor and a patch version of RabbitMQ. The zero value stands for none.
+type series [3]int
 
-func (r RabbitMQ) has(first series) bool { return first != series{} && !r.Before(first[0], first[1]) }
+func (r RabbitMQ) has(first series) bool {
+	return first != series{} && !r.BeforePatch(first[0], first[1], first[2])
+}
 
 // oldest is the first release that a migration supports.
 var oldest = series{3, 10}
@@ -57,9 +59,9 @@ var rabbitKeys = map[string]struct {
 	"dead-letter-exchange":          {policy: oldest},
 	"dead-letter-routing-key":       {policy: oldest},
 	"dead-letter-strategy":          {policy: oldest},
-	"delayed-retry-max":             {policy: series{4, 3}},
-	"delayed-retry-min":             {policy: series{4, 3}},
-	"delayed-retry-type":            {policy: series{4, 3}},
+	"delayed-retry-max":             {policy: series{4, 3, 1}, operator: series{4, 3, 1}},
+	"delayed-retry-min":             {policy: series{4, 3, 1}, operator: series{4, 3, 1}},
+	"delayed-retry-type":            {policy: series{4, 3, 1}, operator: series{4, 3, 1}},
 	"delivery-limit":                {policy: oldest, operator: oldest},
 	"expires":                       {policy: oldest, operator: oldest},
 	"federation-upstream":           {policy: oldest, plugin: "federation"},
@@ -134,7 +136,7 @@ func (r RabbitMQ) policyValue(k *key, v value, operator bool) (_ value, _ []Lack
 	}
 	nearest, stays := r.substitute(k, v, Policy)
 	switch {
-	case !stays, !r.has(first):
+	case !stays, !r.has(first), k.name == "queue-master-locator" && r.Denies(MasterLocator):
 		return v, []Lack{{feature, LeftOut, true}}, false
 	case nearest != v:
 		return nearest, []Lack{{k.name + " " + v.text, "becomes " + nearest.text, true}}, true
@@ -146,14 +148,20 @@ func (r RabbitMQ) policyValue(k *key, v value, operator bool) (_ value, _ []Lack
 }
 
 // refuses reports whether r refuses an argument that a type of queue takes here.
-func (r RabbitMQ) refuses(argument string, on target) bool {
-	switch argument {
+func (r RabbitMQ) refuses(f wire.Field, on target) bool {
+	switch f.Name {
 	case "x-delivery-limit":
 		return on == classic
 	case "x-queue-leader-locator":
 		return on == classic && r.Before(4, 0)
-	case "x-max-priority", "x-queue-mode", "x-queue-version", "x-queue-master-locator":
+	case "x-max-priority", "x-queue-mode":
 		return on == quorum
+	case "x-queue-version":
+		return on == quorum || (f.Value.Int == 1 && !r.Before(4, 3))
+	case "x-queue-master-locator":
+		return on == quorum || r.Denies(MasterLocator)
+	case "x-consumer-timeout", "x-consumer-disconnected-timeout", "x-delayed-retry-type", "x-delayed-retry-min", "x-delayed-retry-max":
+		return on != quorum && !r.Before(4, 3) // earlier releases do not know them
 	}
 	return false
 }
@@ -173,7 +181,7 @@ func (r RabbitMQ) Arguments(queueType string, args wire.Table) (taken wire.Table
 		v, acts := k.fromArgument(args, on)
 		nearest, stays := r.substitute(k, v, Argument)
 		switch {
-		case r.refuses(f.Name, on), !stays:
+		case r.refuses(f, on), !stays:
 			lacks = append(lacks, Lack{feature, LeftOut + undeclarable, stays})
 			continue
 		case nearest != v:

@@ -60,3 +60,38 @@ func TestChoiceOfRabbitMQ(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatRabbitMQ43Refuses(t *testing.T) {
+	t.Parallel()
+	permitting := RabbitMQ{Version: "4.3.5", Permits: map[string]bool{MasterLocator: true}}
+	denying := RabbitMQ{Version: "4.2.5", Permits: map[string]bool{MasterLocator: false}}
+	locator := wire.Field{Name: "x-queue-master-locator", Value: wire.String("client-local")}
+	timeout := wire.Field{Name: "x-consumer-timeout", Value: wire.Int64(5)}
+	for _, c := range []struct {
+		at       RabbitMQ
+		kind     string
+		argument wire.Field
+		takes    bool
+	}{
+		{RabbitMQ{Version: "4.2.5"}, typeClassic, locator, true},
+		{RabbitMQ{Version: "4.3.0"}, typeClassic, locator, false},
+		{permitting, typeClassic, locator, true},
+		{denying, typeClassic, locator, false},
+		{denying, typeClassic, timeout, true},
+		{permitting, typeClassic, timeout, false},
+		{permitting, typeQuorum, timeout, true},
+		{permitting, typeClassic, wire.Field{Name: "x-delayed-retry-min", Value: wire.Int64(5)}, false},
+		{permitting, typeClassic, wire.Field{Name: "x-queue-version", Value: wire.Int64(1)}, false},
+		{permitting, typeClassic, wire.Field{Name: "x-queue-version", Value: wire.Int64(2)}, true},
+	} {
+		if taken, _ := c.at.Arguments(c.kind, wire.Table{c.argument}); (len(taken) == 1) != c.takes {
+			t.Errorf("%+v: it gets %v", c, taken)
+		}
+	}
+	for version, takes := range map[string]bool{"4.3.0": false, "4.3.1": true, "4.4.0-beta.1": true} {
+		p, _ := RabbitMQ{Version: version}.Policy(&meta.Policy{Definition: []byte(`{"delayed-retry-min":5}`)})
+		if (p != nil) != takes {
+			t.Errorf("%s gets %v", version, p)
+		}
+	}
+}
