@@ -88,8 +88,8 @@ func (svc *migrationService) StartMigration(ctx context.Context, r *adminv1.Star
 }
 
 func (svc *migrationService) EndMigration(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
-	warnings, err := svc.migrations.End(actor(ctx), r)
-	return &adminv1.EndMigrationResponse{Warnings: warnings}, migrationError(err)
+	answer, err := svc.migrations.End(actor(ctx), r)
+	return answer, migrationError(err)
 }
 
 func (svc *migrationService) MigrateBack(ctx context.Context, r *adminv1.MigrateBackRequest) (*adminv1.MigrateBackResponse, error) {

@@ -29,7 +29,8 @@ func (p *plan) prepareAbort(before *spec) {
 
 // abortSettled takes the way back, because the applications have lived here.
 func (s *Service) abortSettled(ctx context.Context, r *adminv1.EndMigrationRequest) (warnings []string, _ error) {
-	p, err := s.Back(ctx, &adminv1.MigrateBackRequest{RestartDelays: r.GetRestartDelays(), IgnoreIdleClients: r.GetIgnoreIdleClients()})
+	p, err := s.Back(ctx, &adminv1.MigrateBackRequest{RestartDelays: r.GetRestartDelays(), IgnoreIdleClients: r.GetIgnoreIdleClients(),
+		KeepLogin: r.GetKeepLogin()})
 	return slices.Concat(p.GetLeftOut(), p.GetNotes(), describeAll(p.GetDifferences())), err
 }
 
@@ -42,17 +43,14 @@ func describeAll(differences []*adminv1.MigrationDifference) (list []string) {
 
 // accompanyAbort hands back the shovels that have come from RabbitMQ, and says what does not return.
 // The abort goes on without it, because RabbitMQ may be down for now.
-func (s *Service) accompanyAbort(ctx context.Context, running *spec, known seen) (warnings []string) {
-	sp, api := *running, running.management()
+func (s *Service) accompanyAbort(ctx context.Context, sp *spec, known seen) (warnings []string) {
+	api := sp.management()
 	defer api.close()
-	var p *backPlan
-	err := api.atAnyNode(func() (err error) {
-		p, err = s.planBack(ctx, &sp, running, api)
-		return err
-	})
+	p, err := s.planBackAgain(ctx, sp, api)
 	if err != nil {
 		return []string{text(fmt.Sprintf("repeat the abort to hand back shovels, and to learn what stays here: %v", err))}
 	}
+	sp.Omitted = p.spec.Omitted
 	var staying []string
 	for _, e := range p.rules {
 		staying = append(staying, e.Object)

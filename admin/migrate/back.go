@@ -25,18 +25,23 @@ func (s *Service) Back(ctx context.Context, r *adminv1.MigrateBackRequest) (*adm
 	}
 	s.starting.Lock()
 	defer s.starting.Unlock()
-	before := specIn(s.broker.State())
+	before, named := specIn(s.broker.State()), r.GetMigration().GetFrom() != ""
 	if before.Trial != nil {
 		return nil, TrialRefusal(s.broker.State())
 	}
-	if before.Back && before.Phase == aborted && r.GetMigration().GetFrom() == "" { // it has ended since the last call
-		return &adminv1.MigrationPlan{Source: before.describe()}, nil
+	if !r.GetDryRun() && (named || (before.Back && !before.resumable())) {
+		s.releaseAloud(ctx, before)
+		before = specIn(s.broker.State())
+	}
+	if before.Back && before.Phase == aborted && !named && !before.resumable() {
+		err := fmt.Errorf("%w: repeat the command with --to and an administrator's login", errNoLogin)
+		return &adminv1.MigrationPlan{Source: before.describe(), Check: unchecked(before, err)}, nil
 	}
 	sp, err := backSpec(r, before)
 	if err != nil {
 		return nil, err
 	}
-	sp.revision, sp.ID = before.revision, s.idAfter(before)
+	s.succeed(sp, before)
 	api := sp.management()
 	defer api.close()
 	p, err := s.planBack(ctx, sp, before, api)
@@ -57,13 +62,13 @@ func (s *Service) Back(ctx context.Context, r *adminv1.MigrateBackRequest) (*adm
 	if err == nil {
 		update := sp.update()
 		update.Seen = known.encode()
-		if !before.active() {
+		if !before.hasLogin() {
 			update.Progress = encodeProgress(sp.describe(), nil)
 		}
 		err = s.commit(ctx, update)
 	}
 	if err != nil {
-		if !Active(s.broker.State()) {
+		if !specIn(s.broker.State()).hasLogin() {
 			err = errors.Join(err, dismiss(ctx, api, sp))
 		}
 		return nil, err
@@ -105,16 +110,18 @@ func backSpec(r *adminv1.MigrateBackRequest, before *spec) (sp *spec, err error)
 		if sp, err = parseOptions(o); err != nil {
 			return nil, err
 		}
-	case !before.active(), len(o.GetAmqp()) > 0, o.GetCa() != "", o.GetPrefetch() > 0:
+		sp.Operator = sp.Login.User
+	case !before.active() && !(before.Back && before.resumable()), len(o.GetAmqp()) > 0, o.GetCa() != "", o.GetPrefetch() > 0:
 		return nil, invalid("to", "the URL of RabbitMQ's management listener with a login, unless a running migration supplies all options")
 	default:
 		sp = &spec{From: before.From, AMQP: before.AMQP, CA: before.CA, Login: before.Login, Prefetch: before.Prefetch,
-			VHosts: slices.Concat(before.VHosts, o.GetVhosts()), accepts: o.GetAcceptDifferences()}
+			VHosts: slices.Concat(before.VHosts, o.GetVhosts()), accepts: o.GetAcceptDifferences(), Operator: before.Operator}
 	}
 	sp.Phase, sp.Back, sp.Risks = aborting, true, false
 	sp.RestartDelays, sp.IgnoreIdleClients = r.GetRestartDelays(), r.GetIgnoreIdleClients()
-	if before.active() { // consumers that are still here must not release what it holds at RabbitMQ
-		sp.Holds, sp.Accepted = before.Holds, slices.Clone(before.Accepted)
+	sp.Awaited = r.GetKeepLogin()
+	if before.active() || o.GetFrom() == "" { // consumers that are still here must not release what it holds at RabbitMQ
+		sp.Holds, sp.Accepted, sp.Omitted = before.Holds, slices.Clone(before.Accepted), before.Omitted
 	}
 	return sp, nil
 }
@@ -127,7 +134,8 @@ func (s *Service) furnish(ctx context.Context, p *backPlan, api *management, inU
 	if err := s.gainAccess(ctx, p.plan, api, inUse); err != nil {
 		return nil, err
 	}
-	if err := api.define(ctx, p.rules...); err != nil {
+	early, late := p.splitRules()
+	if err := api.define(ctx, early...); err != nil {
 		return nil, err
 	}
 	// The topology goes over AMQP, as in the job, which keeps the types of arguments.
@@ -137,14 +145,14 @@ func (s *Service) furnish(ctx context.Context, p *backPlan, api *management, inU
 	if err := r.survey(ctx, own); err != nil {
 		return nil, err
 	}
-	if err := r.restoreExtensions(ctx); err != nil {
-		return nil, err
-	}
 	r.seen = seen{}
 	for id := range r.surveys[there].objects(p.spec.chosen) {
 		r.seen[id] = false
 	}
-	earlier := decodeSeen(s.broker.State().Migration().Seen)
+	var earlier seen
+	if inUse.User != "" {
+		earlier = decodeSeen(s.broker.State().Migration().Seen)
+	}
 	for n, q := range r.surveys[here].queues {
 		if !earlier.fromRabbit(object{name: n}) {
 			r.seen[nativeID(n)] = false
@@ -156,6 +164,15 @@ func (s *Service) furnish(ctx context.Context, p *backPlan, api *management, inU
 		}
 	}
 	r.mirror(ctx)
+	if err := p.checkRoutes(r); err != nil {
+		return nil, err
+	}
+	if err := api.define(ctx, late...); err != nil {
+		return nil, err
+	}
+	if err := r.restoreExtensions(ctx); err != nil {
+		return nil, err
+	}
 	for _, id := range slices.Sorted(maps.Keys(r.failures)) {
 		p.leaveOut("%s", text(r.failures[id].text))
 	}
@@ -165,6 +182,38 @@ func (s *Service) furnish(ctx context.Context, p *backPlan, api *management, inU
 		p.leaveOut("the shovels keep running here, because RabbitMQ has refused a part of the topology: remove the cause, and repeat the command")
 	}
 	return r.seen, ctx.Err()
+}
+
+// splitRules returns the rules that RabbitMQ gets before the topology, and those after it. A policy acts
+// at once on the messages that are there, so it needs its dead-letter queue first. In a vhost without
+// queues it can cost nothing, and decides where the new ones are placed. Since 4.3.2, a topic permission
+// needs its exchange.
+func (p *backPlan) splitRules() (early, late []definitions.Entry) {
+	inUse := make(map[string]bool)
+	for n := range p.there.queues {
+		inUse[n.VHost] = true
+	}
+	for _, e := range p.rules {
+		if e.Kind == definitions.VHosts || (e.Policy != nil && !inUse[e.Policy.VHost]) {
+			early = append(early, e)
+		} else {
+			late = append(late, e)
+		}
+	}
+	return early, late
+}
+
+// checkRoutes returns an error if RabbitMQ has refused a part of the topology, unforeseen, in a vhost
+// whose messages the late policies may discard. That part may be their dead-letter route.
+func (p *backPlan) checkRoutes(r *runner) error {
+	for _, g := range gaps(r.surveys, here, p.spec) {
+		refusal, failed := r.failures[g.id]
+		if failed && !p.spec.omits(g.id) && p.endangered[g.VHost] {
+			return fmt.Errorf("RabbitMQ has not got the policies, because they may discard messages there and %s: "+
+				"remove the cause, and repeat the command", refusal.text)
+		}
+	}
+	return nil
 }
 
 // define imports entries one by one, so that a refusal names its object.

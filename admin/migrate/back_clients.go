@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -66,6 +67,9 @@ func (p *backPlan) chooseDefaultTypes() {
 	for n := range p.there.queues {
 		types[n.VHost] = p.there.defaultTypes[n.VHost]
 	}
+	if p.target.Denies(policy.GlobalPrefetch) { // it takes one for the prefetch of each consumer
+		return
+	}
 	for n := range p.globalPrefetch {
 		q := p.state.Queue(n.VHost, n.Name)
 		if _, decided := types[n.VHost]; decided || !p.spec.chosen(n.VHost) || p.typeThere(q) != meta.TypeQuorum {
@@ -88,15 +92,18 @@ func (p *backPlan) chooseDefaultTypes() {
 
 // reviewClients names the clients that RabbitMQ will refuse or treat differently.
 func (p *backPlan) reviewClients() {
-	var refused []string
+	denied, outcome := p.target.Denies(policy.GlobalPrefetch), "is refused there, so give these consumers a prefetch of their own"
+	if denied {
+		outcome = "applies to each consumer there, not to its channel"
+	}
+	var affected []string
 	for n, user := range p.globalPrefetch {
-		accepted := p.typeThere(p.state.Queue(n.VHost, n.Name)) == meta.TypeClassic && p.target.Before(4, 3)
-		if p.spec.chosen(n.VHost) && !accepted {
-			refused = append(refused, fmt.Sprintf("user '%s' at queue %s", user, n))
+		if p.spec.chosen(n.VHost) && (denied || p.typeThere(p.state.Queue(n.VHost, n.Name)) != meta.TypeClassic) {
+			affected = append(affected, fmt.Sprintf("user '%s' at queue %s", user, n))
 		}
 	}
-	for _, who := range slices.Sorted(slices.Values(refused)) {
-		p.lack(who, "a global prefetch", "is refused there, so give these consumers a prefetch of their own")
+	for _, who := range slices.Sorted(slices.Values(affected)) {
+		p.lack(who, "a global prefetch", outcome)
 	}
 	var external []string
 	for _, c := range p.consumers {

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -62,6 +63,7 @@ func (p *backPlan) compareBacklogs(vhost string) {
 				says = append(says, fmt.Sprintf("a policy of this cluster changes its %s at RabbitMQ to %s", key, show(after, key)))
 			}
 			p.report(o, says, keys)
+			p.endangered[vhost] = p.endangered[vhost] || len(keys) > 0
 			return len(keys) > 0
 		})
 	}
@@ -69,6 +71,15 @@ func (p *backPlan) compareBacklogs(vhost string) {
 
 // foresee returns a function for the settings that RabbitMQ will apply in a vhost once it has rules.
 func (p *backPlan) foresee(vhost string, rules []definitions.Entry) func(o object, kind string, args wire.Table) policy.InForce {
+	choose := p.foreseePolicies(vhost, rules)
+	return func(o object, kind string, args wire.Table) policy.InForce {
+		_, inForce := p.there.rules.Resolve(args, policy.Given(kind, choose(o, kind)...))
+		return inForce
+	}
+}
+
+// foreseePolicies is foresee for the policy and the operator policy of an object. Either may be nil.
+func (p *backPlan) foreseePolicies(vhost string, rules []definitions.Entry) func(o object, kind string) []*meta.Policy {
 	book := &p.there.rules
 	layers := [2]map[string]*meta.Policy{{}, {}}
 	put := func(rule *meta.Policy) {
@@ -85,14 +96,65 @@ func (p *backPlan) foresee(vhost string, rules []definitions.Entry) func(o objec
 		put(e.Policy)
 	}
 	all := slices.AppendSeq(slices.Collect(maps.Values(layers[ordinary])), maps.Values(layers[operator]))
-	set := policy.Compile(slices.Values(all), false)
-	return func(o object, kind string, args wire.Table) policy.InForce {
-		now := book.live[o]
-		_, inForce := book.Resolve(args, policy.Given(kind,
-			layers[ordinary][book.Choose(set, false, o.Name, kind, now.Policy.value)],
-			layers[operator][book.Choose(set, true, o.Name, kind, now.OperatorPolicy.value)]))
-		return inForce
+	for i, rule := range all {
+		all[i] = asChosen(rule)
 	}
+	set := policy.Compile(slices.Values(all), false)
+	return func(o object, kind string) []*meta.Policy {
+		now := book.live[o]
+		return []*meta.Policy{layers[ordinary][book.Choose(set, false, o.Name, kind, now.Policy.value)],
+			layers[operator][book.Choose(set, true, o.Name, kind, now.OperatorPolicy.value)]}
+	}
+}
+
+// reviewMirroring names the classic queues that RabbitMQ 3 would mirror without the plan's policies,
+// which have no keys ha-... and replace or outrank those that do.
+func (p *backPlan) reviewMirroring() {
+	if !p.target.Before(4, 0) {
+		return
+	}
+	for _, vhost := range p.spec.VHosts {
+		classic := make(map[string]bool)
+		for q := range p.state.QueuesIn(vhost) {
+			classic[q.Name] = q.Lasts(meta.ThroughExport) && p.typeThere(q) == meta.TypeClassic
+		}
+		for _, queue := range namesIn(p.there.queues, vhost) {
+			q := p.there.queues[name{vhost, queue}]
+			classic[queue] = q.kind == meta.TypeClassic && !q.private()
+		}
+		now, then := p.foreseePolicies(vhost, nil), p.foreseePolicies(vhost, p.rules)
+		for _, queue := range slices.Sorted(maps.Keys(classic)) {
+			o := object{name: name{vhost, queue}}
+			if classic[queue] && mirrors(now(o, meta.TypeClassic)) && !mirrors(then(o, meta.TypeClassic)) {
+				p.lack("queue "+o.String(), "mirroring", "ends because a policy from here has no ha-mode, so add that key at RabbitMQ afterwards")
+			}
+		}
+	}
+}
+
+// mirroringKeys returns the definition of a policy that mirrors queues, and otherwise nil.
+func mirroringKeys(p *meta.Policy) (keys map[string]json.RawMessage) {
+	if p == nil || json.Unmarshal(p.Definition, &keys) != nil || keys["ha-mode"] == nil {
+		return nil
+	}
+	return keys
+}
+
+func mirrors(policies []*meta.Policy) bool {
+	return slices.ContainsFunc(policies, func(p *meta.Policy) bool { return mirroringKeys(p) != nil })
+}
+
+// asChosen returns a policy that a policy.Set gives to the same queues as RabbitMQ gives p. A Set does
+// not know ha-mode, so queue-mode takes its place, which RabbitMQ also accepts only for classic queues.
+func asChosen(p *meta.Policy) *meta.Policy {
+	keys := mirroringKeys(p)
+	if keys == nil {
+		return p
+	}
+	keys["queue-mode"] = json.RawMessage(`"default"`)
+	like := *p
+	like.Definition, _ = json.Marshal(keys) // it has just been decoded
+	return &like
 }
 
 // queueThere returns the type and the arguments that q will have at RabbitMQ.
@@ -104,7 +166,7 @@ func (p *backPlan) queueThere(q *meta.Queue) (kind string, args wire.Table) {
 		return want.Type, stored(want.Arguments)
 	}
 	compared := func(name string) bool { return name != "x-queue-type" && policy.QueueArgument(name) != nil }
-	if has.kind != want.Type || has.Durable != q.Durable || has.AutoDelete != q.AutoDelete || !agree(has.Arguments, stored(want.Arguments), compared) {
+	if has.kind != want.Type || has.Durable != want.Durable || has.AutoDelete != q.AutoDelete || !agree(has.Arguments, stored(want.Arguments), compared) {
 		p.conflict("queue " + n.String())
 	}
 	return has.kind, has.Arguments

@@ -26,7 +26,9 @@ type backPlan struct {
 	state  *meta.State
 	target definitions.Target
 	lacks  []definitions.Lack
-	// RabbitMQ gets these in this order, and the topology before the shovels.
+	// endangered holds the vhosts in which the policies may discard messages that RabbitMQ has.
+	endangered map[string]bool
+	// RabbitMQ gets these in this order, and the topology before most rules; see furnish.
 	vhosts, rules, shovels []definitions.Entry
 }
 
@@ -34,7 +36,7 @@ const movesBack = " moves to RabbitMQ, and is disabled here"
 
 // planBack reads both brokers and completes sp. It changes nothing at either.
 func (s *Service) planBack(ctx context.Context, sp, before *spec, api *management) (_ *backPlan, err error) {
-	p := &backPlan{plan: newPlan(sp), state: s.broker.State()}
+	p := &backPlan{plan: newPlan(sp), state: s.broker.State(), endangered: make(map[string]bool)}
 	exported, err := p.chooseHere(before)
 	if err != nil {
 		return nil, err
@@ -77,7 +79,9 @@ func (s *Service) planBack(ctx context.Context, sp, before *spec, api *managemen
 	}
 	// A policy discards messages as soon as it applies, so those that displace it go first.
 	slices.SortStableFunc(p.rules, func(a, b definitions.Entry) int { return cmp.Compare(precedence(b), precedence(a)) })
+	p.reviewNewRelease()
 	p.reviewContents()
+	p.reviewMirroring()
 	p.reviewBindings()
 	p.reviewNewUsers()
 	p.reviewProtocols()
@@ -96,6 +100,17 @@ func (s *Service) planBack(ctx context.Context, sp, before *spec, api *managemen
 	p.Source = r.describe()
 	p.Source.Phase, p.Source.Obstacles = 0, nil
 	return p, nil
+}
+
+// planBackAgain is planBack for a running migration, whose spec it leaves as it is.
+func (s *Service) planBackAgain(ctx context.Context, running *spec, api *management) (p *backPlan, err error) {
+	err = api.atAnyNode(func() (err error) {
+		sp := *running
+		sp.Nodes = nil
+		p, err = s.planBack(ctx, &sp, running, api)
+		return err
+	})
+	return p, err
 }
 
 func precedence(e definitions.Entry) int64 {
@@ -168,7 +183,10 @@ func (s *Service) schedule(p *backPlan, e definitions.Entry) bool {
 		} else if !inUse { // only once it is certain that RabbitMQ is not this cluster
 			p.rules = append(p.rules, e)
 		}
-	case e.Kind == definitions.Users && exists && (e.NoPassword || e.Name == p.spec.Login.User):
+	case e.Topic != nil && !p.target.BeforePatch(4, 3, 2) && !p.willHave(name{e.Topic.VHost, e.Topic.Exchange}):
+		p.lack(e.Object, "a topic permission for an exchange that does not exist", policy.LeftOut)
+		return false
+	case e.Kind == definitions.Users && exists && (e.NoPassword || e.Name == p.spec.Login.User || e.Name == p.spec.Operator):
 		p.note("%s keeps the password and tags that it has at RabbitMQ", e.Object)
 	default:
 		p.rules = append(p.rules, e)
@@ -177,6 +195,12 @@ func (s *Service) schedule(p *backPlan, e definitions.Entry) bool {
 		}
 	}
 	return true
+}
+
+// willHave reports whether RabbitMQ has an exchange once it has the topology.
+func (p *backPlan) willHave(n name) bool {
+	x := p.state.Exchange(n.VHost, n.Name)
+	return p.there.exchanges[n] != nil || (x != nil && p.target.TakesExchange(x))
 }
 
 // moveLink is the remedy for a link that cannot be handed over.
@@ -214,6 +238,9 @@ func (p *backPlan) reviewContents() {
 			}
 		}
 		for x := range p.state.ExchangesIn(vhost) {
+			if n := (name{vhost, x.Name}); !p.willHave(n) {
+				p.spec.omit(exchangeID(n))
+			}
 			switch object := "exchange " + (name{vhost, x.Name}).String(); x.Type {
 			case exchange.Delayed:
 				p.lack(object, "a delayed message", "waits here until it is due")
@@ -240,6 +267,12 @@ func (p *backPlan) reviewBindings() {
 	}
 	var extra []string
 	local := p.here.objects(p.spec.chosen)
+	for id, b := range local {
+		if b != nil && p.tooManyWildcards(b) {
+			p.lack(b.String(), "a topic binding with more than two words #", policy.LeftOut)
+			p.spec.omit(id)
+		}
+	}
 	for id, b := range p.there.objects(p.spec.chosen) {
 		if b != nil && local[id] == nil {
 			extra = append(extra, b.String())
@@ -248,6 +281,13 @@ func (p *backPlan) reviewBindings() {
 	if len(extra) > 0 {
 		p.note("nothing is deleted at RabbitMQ, so it also routes by: %s", strings.Join(shorten(extra, maxSentences), ", "))
 	}
+}
+
+// tooManyWildcards reports whether RabbitMQ refuses the key of a binding.
+func (p *backPlan) tooManyWildcards(b *binding) bool {
+	x := p.here.exchanges[name{b.vhost, b.source}]
+	wildcards := slices.DeleteFunc(strings.Split(b.key, "."), func(word string) bool { return word != "#" })
+	return len(wildcards) > 2 && x != nil && x.Type == exchange.Topic && !p.target.BeforePatch(4, 3, 5)
 }
 
 // reviewProtocols names the clients whose protocol RabbitMQ does not speak.

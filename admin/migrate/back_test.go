@@ -171,7 +171,7 @@ func TestRightsAreExtendedNoFurtherThanTheOriginal(t *testing.T) {
 func TestWayBackNamesWhatHoldsMessagesBack(t *testing.T) {
 	t.Parallel()
 	s := newService(t)
-	_, _, err := s.broker.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: "slow", Durable: true})
+	_, _, err := s.broker.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: "slow", Durable: true, AutoDelete: true})
 	testmust.Succeed(t, err)
 	setPolicy(t, s, "^slow", `{"max-delivery-rate":"5/s","message-ttl":9000,"dead-letter-exchange":"dead"}`)
 	api := rabbit3(t, map[string][]string{"queues": {`"name":"slow","messages_ready":20,"arguments":{"x-max-length":10}`}})

@@ -39,7 +39,8 @@
 //
 // Finishing and aborting are the same procedure with the brokers swapped: drain the broker that is
 // being left, and prove that it is empty (end.go). RabbitMQ's statistics lag, so they may delay
-// that proof but never supply it.
+// that proof but never supply it. The other broker is then compared with it (result.go). A repeated
+// command goes through all that again, for which the login outlasts the end (ended.go).
 //
 // # The way back
 //

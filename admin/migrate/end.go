@@ -31,7 +31,7 @@ func (r *runner) obstacles() (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	sp, at := r.spec, r.spec.leaving()
 	v := r.surveys[at]
-	matters := func(vhost string) bool { return !sp.OnlyChosen || sp.chosen(vhost) }
+	matters := func(vhost string) bool { return !sp.OnlyChosen || sp.chosen(vhost) || vhost == "" }
 	for _, node := range v.down {
 		add("node %s of %s cannot be reached: start it, or remove it from its cluster", node, at)
 	}
@@ -98,6 +98,10 @@ func (r *runner) remainder(n name, q *queueInfo) string {
 		return has + " that wait to expire: wait, or use --restart-delays"
 	case q.unacked > 0:
 		return fmt.Sprintf("%s, %d of them unacknowledged", has, q.unacked)
+	case q.messages > q.ready && !q.hearsay:
+		return fmt.Sprintf("%s, %d of them waiting for a retry or for their dead-letter queue", has, q.messages-q.ready)
+	case q.throttled && q.AutoDelete:
+		return has + ", and " + slowRate
 	}
 	return has
 }
@@ -126,7 +130,7 @@ func (r *runner) quiet() bool {
 	return r.surveyed.Sub(r.quietSince) > need
 }
 
-// conclude proves that the broker that is being left is empty, and ends the migration. The
+// conclude proves that the broker that is being left is empty, checks the other, and ends. The
 // migration has no consumer now, so a queue without consumers has no unacknowledged message that
 // the survey could miss: RabbitMQ counts any holder of a quorum queue's message as its consumer.
 func (r *runner) conclude(ctx context.Context, api *management) error {
@@ -160,20 +164,27 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 			p.checkCount()
 		}
 	}
-	last := *r.spec
-	if last.Phase = finished; at == here {
-		last.Phase = aborted
+	result, err := r.checkResult(ctx, api)
+	if err != nil {
+		return err
 	}
+	last, phase := *r.spec, finished
+	if at == here {
+		phase = aborted
+	}
+	last.end(phase, r.broker.State())
 	update := last.update()
-	update.Progress, update.Seen = r.progress(nil), seen{}.encode()
+	update.Progress, update.Seen = withCheck(r.progress(nil), result), r.seen.encode()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace) // the commit ends the job's context
 	defer cancel()
-	if err := r.commit(ctx, update); err != nil {
+	if err := r.store(ctx, &last, update); err != nil {
 		return err
 	}
 	r.log.Info("the migration has ended", "from", last.From, "aborted", at == here, "moved", r.moved[there].Load(), "returned", r.moved[here].Load())
-	if err := r.cleanUp(ctx, &last, at == here); err != nil {
-		r.log.Warn("the migration has left objects behind", "prefix", ownPrefix, "error", err)
+	if !last.Awaited {
+		r.releaseAloud(ctx, &last)
+	} else if err := r.cleanUp(ctx, &last, api); err != nil {
+		r.log.Debug("the migration cleans up again when it releases its login", "error", err)
 	}
 	return nil
 }
@@ -214,13 +225,12 @@ func (p *pair) checkLed(ctx context.Context, q *queueInfo) error {
 	return nil
 }
 
-// cleanUp deletes the stand-ins and the user of a migration that has ended. returned means that all
-// messages have arrived at RabbitMQ.
-func (s *Service) cleanUp(ctx context.Context, sp *spec, returned bool) error {
+// cleanUp deletes the stand-ins of a migration that has ended. It can be repeated.
+func (s *Service) cleanUp(ctx context.Context, sp *spec, api *management) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
-	api, conns := sp.management(), &pool{service: s, spec: sp}
-	defer api.close()
+	conns := &pool{service: s, spec: sp}
+	defer conns.close()
 	local, errHere := s.surveyHere(ctx, sp)
 	if errHere == nil {
 		errHere = conns.deleteOwn(ctx, here, local)
@@ -229,14 +239,13 @@ func (s *Service) cleanUp(ctx context.Context, sp *spec, returned bool) error {
 	if errThere == nil {
 		errThere = conns.deleteOwn(ctx, there, remote)
 	}
-	if errThere == nil && returned {
+	if errThere == nil && sp.Phase == aborted && !sp.Forced { // all messages have arrived there
 		errThere = conns.redirectReturns(ctx, remote)
 	}
 	if errThere == nil && sp.Phase == finished {
 		errThere = api.removeExtensions(ctx, sp)
 	}
-	conns.close()
-	return errors.Join(errHere, errThere, dismiss(ctx, api, sp))
+	return errors.Join(errHere, errThere)
 }
 
 func (p *pool) deleteOwn(ctx context.Context, at side, v *survey) (err error) {

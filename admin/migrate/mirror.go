@@ -250,7 +250,7 @@ func (m *mirroring) needed(ctx context.Context, at side, n name, q *queueInfo) b
 		return false
 	case !old, m.spec.ending() && at == m.spec.leaving() && q.messages > 0:
 		return true
-	case q.Durable && !q.AutoDelete && !q.expires, q.consumers == 0, m.pairs[n].busy():
+	case !q.fleeting(), q.consumers == 0, m.pairs[n].busy():
 		return false
 	}
 	// The other queue went away by itself, but this one still has a consumer to serve.
@@ -264,7 +264,8 @@ func (m *mirroring) copyQueue(ctx context.Context, to side, n name, q *queueInfo
 	}
 	declare := q.QueueDeclare
 	if to == there {
-		declare.Arguments = m.argumentsThere(n, q)
+		taken := m.translate(n, q)
+		declare.Durable, declare.Arguments = taken.Durable, stored(taken.Arguments)
 	}
 	if m.declare(ctx, to, queueID(n), "queue", n, &declare) && to == here && m.spec.Quorum == quorumAll && q.convertible() {
 		if err := m.makeQuorum(ctx, n); err != nil {
@@ -273,9 +274,9 @@ func (m *mirroring) copyQueue(ctx context.Context, to side, n name, q *queueInfo
 	}
 }
 
-// argumentsThere translates the arguments of a queue. During an abort it also records what RabbitMQ
+// translate returns a queue as RabbitMQ takes it. During an abort it also records what RabbitMQ
 // would refuse, because the queue may be younger than the plan.
-func (m *mirroring) argumentsThere(n name, q *queueInfo) wire.Table {
+func (m *mirroring) translate(n name, q *queueInfo) meta.Queue {
 	taken, lacks := m.target(m.surveys[there]).Queue(meta.Queue{VHost: n.VHost, Name: n.Name, Type: q.kind,
 		Durable: q.Durable, AutoDelete: q.AutoDelete, Arguments: q.Arguments.Encode(), NamedQuorum: q.namedQuorum})
 	for _, l := range lacks {
@@ -283,7 +284,7 @@ func (m *mirroring) argumentsThere(n name, q *queueInfo) wire.Table {
 			m.losses.add(text(fmt.Sprintf("%s %s: queue %s", l.Feature, l.Outcome, n)), true)
 		}
 	}
-	return stored(taken.Arguments)
+	return taken
 }
 
 func (m *mirroring) copyBindings(ctx context.Context, from side) {

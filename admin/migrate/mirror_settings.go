@@ -15,6 +15,9 @@ import (
 // nativeID is in seen for a queue that was first declared here, and then copied to RabbitMQ.
 func nativeID(n name) objectID { return idOf("native", n.VHost, n.Name) }
 
+// settingsID is in runner.failures for a vhost whose overrides were refused.
+func settingsID(vhost string) objectID { return idOf("settings", vhost) }
+
 // fromRabbit reports whether RabbitMQ's settings are those that o should have.
 func (s seen) fromRabbit(o object) bool {
 	_, native := s[nativeID(o.name)]
@@ -37,7 +40,7 @@ func (m *mirroring) copySettings(ctx context.Context) {
 			continue
 		}
 		if err := m.override(ctx, vhost, fresh); err != nil {
-			m.failures[idOf("settings", vhost)] = failure{fmt.Sprintf("RabbitMQ's settings cannot be kept in vhost '%s': %v", vhost, err), time.Now()}
+			m.failures[settingsID(vhost)] = failure{fmt.Sprintf("RabbitMQ's settings cannot be kept in vhost '%s': %v", vhost, err), time.Now()}
 			for o := range fresh {
 				delete(m.next, o.id()) // it is new in the next pass too
 			}

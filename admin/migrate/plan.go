@@ -30,6 +30,7 @@ type plan struct {
 	*adminv1.MigrationPlan
 	spec      *spec
 	there     *survey
+	promised  *definitions.Definitions
 	steps     definitions.Plan
 	convert   []name        // queues that become quorum queues
 	mirroring map[name]bool // the policies that mirror queues
@@ -46,6 +47,7 @@ type entry struct {
 	name
 	User, Component, Source, Destination string
 	Key                                  string `json:"routing_key"`
+	To                                   string `json:"destination_type"`
 	Definition, Value                    maybe[map[string]any]
 	raw                                  json.RawMessage
 }
@@ -102,10 +104,12 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 		return nil, err
 	}
 	sp.Cluster = cmp.Or(p.there.cluster, sp.Cluster) // the default name depends on the node that answers
+	p.completeExport()
 	if err := p.compare(ctx, s.broker); err != nil {
 		return nil, err
 	}
 	p.reviewVersion(s.broker.Rabbit43())
+	p.reviewNewRelease()
 	p.reviewFlags(specIn(s.broker.State()))
 	p.reviewExchanges()
 	p.reviewQueues()
@@ -275,6 +279,7 @@ func (p *plan) compare(ctx context.Context, b *cluster.Broker) error {
 	}
 	state := b.State()
 	d = definitions.Fit(state, d)
+	p.promised = d
 	if p.steps, err = definitions.Diff(state, d); err != nil {
 		return err
 	}
@@ -347,6 +352,17 @@ func (p *plan) reviewVersion(follows43 bool) {
 		advice = differs + "4.2.0 before the start"
 	}
 	p.note("RabbitMQ has version %s, and this cluster behaves like %s: %s", p.spec.Version, here, advice)
+}
+
+// newestKnown is the last series of RabbitMQ whose source the migration was compared with.
+var newestKnown = [2]int{4, 3}
+
+// reviewNewRelease notes a RabbitMQ that is newer than that.
+func (p *plan) reviewNewRelease() {
+	if major, minor := release.Series(p.spec.Version); slices.Compare([]int{major, minor}, newestKnown[:]) > 0 {
+		p.note("RabbitMQ %s is newer than any release that this brokerd knows, so the plan and the checks assume that it behaves like %d.%d: "+
+			"look at its queues and clients yourself before you stop a broker", p.spec.Version, newestKnown[0], newestKnown[1])
+	}
 }
 
 // reviewExchanges notes each exchange that chooses a queue by a hash, which is another one here.

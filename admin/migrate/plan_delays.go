@@ -82,7 +82,7 @@ func (p *plan) reviewDelays(b *cluster.Broker, local *survey) {
 func (p *backPlan) reviewDelays(b *cluster.Broker) {
 	r := p.delays(p.here, here)
 	for n, q := range p.here.queues {
-		r.add(q.throttled, n, "max-delivery-rate also holds back the messages that move to RabbitMQ, so lift it once the consumers here have stopped")
+		r.add(q.throttled && q.AutoDelete, n, slowRate)
 		r.add(q.grouped, n, "a message group that a consumer here is working on holds back its further messages")
 		r.add(q.messages > q.ready+q.unacked, n, "messages that wait for a retry or for their dead-letter queue move only after that")
 		r.add(q.retries() && !p.spec.RestartDelays, n, "messages in retry queues wait here until they expire, unless you add --restart-delays")
@@ -101,5 +101,8 @@ func (p *backPlan) reviewDelays(b *cluster.Broker) {
 	}
 	p.noteAll(r, maxSentences)
 }
+
+// slowRate applies because an auto-delete queue is read with basic.get, which always obeys the rate.
+const slowRate = "max-delivery-rate holds back the messages of an auto-delete queue, so lift it once the consumers here have stopped"
 
 const soleConsumer = "a single active or exclusive consumer holds back the messages of its queue until it stops here"

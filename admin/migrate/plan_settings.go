@@ -2,11 +2,13 @@ package migrate
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // reviewSettings plans the overrides, and reports the differences that remain with them.
@@ -40,7 +42,22 @@ func (p *plan) reviewSettings(ctx context.Context, local outlook) error {
 			p.note("exists here and changes: %s %s %s", e.GetKind(), name{e.GetVhost(), e.GetName()}, e.GetText())
 		}
 	}
+	p.refuseLosses(effects)
 	return err
+}
+
+// refuseLosses sets the refusal if the import would discard messages that this cluster has.
+func (p *plan) refuseLosses(effects *adminv1.Effects) {
+	var queues []string
+	for _, e := range effects.GetItems() {
+		if e.GetDiscarded() > 0 || e.GetUncounted() {
+			queues = append(queues, fmt.Sprintf("%s %s (%s)", e.GetKind(), name{e.GetVhost(), e.GetName()}, e.GetText()))
+		}
+	}
+	if len(queues) > 0 && !p.spec.accepts {
+		p.Refusal = fmt.Sprintf("start changes nothing, because the import would discard messages that are here: %s; consume them, "+
+			"narrow the policy at RabbitMQ, or add --accept-differences", strings.Join(shorten(queues, 5), ", "))
+	}
 }
 
 // changes returns what the import and the conversions do to each chosen vhost.

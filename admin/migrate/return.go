@@ -20,7 +20,11 @@ func (c *conduit) returnExchange(original string) string {
 			c.returns = make(map[string]string)
 		}
 		// Those of an earlier migration lead elsewhere by now, so the name depends on the ID.
-		c.returns[original] = fmt.Sprintf("%s%x", returnPrefix(original), idOf(c.r.spec.ID, c.Name, original))
+		id := c.r.spec.ID
+		if c.r.spec.Resumed > 0 {
+			id = fmt.Sprint(id, ".", c.r.spec.Resumed)
+		}
+		c.returns[original] = fmt.Sprintf("%s%x", returnPrefix(original), idOf(id, c.Name, original))
 		c.undeclared = append(c.undeclared, original)
 	}
 	return c.returns[original]

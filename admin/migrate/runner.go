@@ -3,7 +3,6 @@ package migrate
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -149,8 +148,8 @@ func (r *runner) survey(ctx context.Context, api *management) error {
 		}
 		return err
 	}
-	if remote.cluster != "" && remote.cluster != r.spec.Cluster {
-		return fmt.Errorf("%s now leads to another cluster than at the start", r.spec.From)
+	if err := r.spec.checkCluster(remote); err != nil {
+		return err
 	}
 	remote.clients = slices.DeleteFunc(remote.clients, r.pool.owns)
 	local, err := r.surveyHere(ctx, r.spec)

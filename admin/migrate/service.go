@@ -11,12 +11,12 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster"
@@ -66,11 +66,17 @@ func (s *Service) Kind() link.Kind {
 		},
 		Plan: func(state *meta.State) []link.Job {
 			sp := specIn(state)
-			if !sp.active() {
+			if !sp.active() && !sp.hasLogin() {
 				return nil
 			}
 			return []link.Job{{Key: link.Key{Kind: kind, Name: kind}, Revision: strconv.FormatUint(sp.revision, 10),
-				Run: func(ctx context.Context, _ *link.Reporter) error { return s.newRunner(sp).run(ctx) }}}
+				Run: func(ctx context.Context, _ *link.Reporter) error {
+					if sp.active() {
+						return s.newRunner(sp).run(ctx)
+					}
+					s.releaseInTime(ctx, *sp)
+					return nil
+				}}}
 		},
 	}
 }
@@ -100,18 +106,22 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	if err != nil {
 		return nil, err
 	}
-	before := specIn(s.broker.State())
-	if before.Trial != nil {
+	if specIn(s.broker.State()).Trial != nil {
 		return nil, TrialRefusal(s.broker.State())
 	}
-	sp.revision, sp.ID = before.revision, s.idAfter(before)
+	if p.Refusal != "" {
+		return nil, errors.New(p.Refusal)
+	}
+	s.releaseAloud(ctx, specIn(s.broker.State()))
+	before := specIn(s.broker.State())
+	s.succeed(sp, before)
 	if err := p.follow(before); err != nil {
 		return nil, err
 	}
 	if before.active() {
 		// A new login needs access to the earlier vhosts too, unless RabbitMQ has deleted them.
 		for _, vhost := range before.VHosts {
-			if p.there.exchanges[name{vhost, "amq.direct"}] != nil && !slices.Contains(sp.VHosts, vhost) {
+			if p.there.hasVHost(vhost) && !slices.Contains(sp.VHosts, vhost) {
 				sp.VHosts = append(sp.VHosts, vhost)
 			}
 		}
@@ -122,8 +132,11 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 		}
 		return nil, err
 	}
+	p.Check = p.checkImport(s.broker.State())
+	imported := &spec{VHosts: p.Source.GetVhosts()}
 	if before.active() {
 		sp.VHosts = slices.Compact(slices.Sorted(slices.Values(slices.Concat(sp.VHosts, before.VHosts))))
+		sp.Omitted = before.Omitted
 	}
 	if s.broker.State().Knows(meta.FeatureWayBack) {
 		p.prepareAbort(before)
@@ -132,11 +145,19 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	if err != nil {
 		return nil, err
 	}
+	surveys := [2]*survey{there: p.there, here: local}
+	if check.Err(p.Check) == nil { // so what is missing now is what the plan has left out
+		var ids []objectID
+		for _, g := range gaps(surveys, there, imported) {
+			ids = append(ids, g.id)
+		}
+		sp.omit(ids...)
+	}
 	update, known := sp.update(), decodeSeen(s.broker.State().Migration().Seen)
 	if !before.active() {
 		known, before.VHosts, update.Progress = seen{}, nil, encodeProgress(sp.describe(), nil)
 	}
-	known.begin([2]*survey{there: p.there, here: local}, func(vhost string) bool { return sp.chosen(vhost) && !before.chosen(vhost) })
+	known.begin(surveys, func(vhost string) bool { return sp.chosen(vhost) && !before.chosen(vhost) })
 	update.Seen = known.encode()
 	s.log.Info("starting a migration", "from", sp.From, "vhosts", sp.VHosts)
 	return p.MigrationPlan, s.commit(ctx, update)
@@ -231,9 +252,9 @@ func (s *Service) makeQuorum(ctx context.Context, n name) error {
 }
 
 // idAfter returns spec.ID for a start. It is the same when a start is repeated. It differs from
-// that of a migration that has ended, whose user may be deleted only now.
+// that of a migration that has released its user, who may be deleted only now.
 func (s *Service) idAfter(before *spec) string {
-	if before.active() {
+	if before.active() || before.resumable() {
 		return before.ID
 	}
 	return fmt.Sprintf("%s%.12s.%d", ownPrefix, s.origin(), before.revision)
@@ -272,50 +293,65 @@ func dismiss(ctx context.Context, api *management, sp *spec) error {
 	return nil
 }
 
-// End begins to finish or abort the migration. Repeating it is harmless.
-func (s *Service) End(ctx context.Context, r *adminv1.EndMigrationRequest) (warnings []string, err error) {
-	sp := specIn(s.broker.State())
-	switch {
+// End begins to finish or abort the migration. A repetition after the end begins that once more.
+func (s *Service) End(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
+	switch sp := specIn(s.broker.State()); {
 	case r.GetForce() && !r.GetAbort():
 		return nil, invalid("force", "it only for an abort")
+	case r.GetReleaseLogin(), r.GetForce() && sp.Phase == aborted:
+		return s.releaseFor(ctx, sp), nil
 	case sp.Phase == finished && !r.GetAbort(), sp.Phase == aborted && r.GetAbort():
-		return nil, nil
+		if err := s.resume(ctx, r); err != nil {
+			return &adminv1.EndMigrationResponse{Check: unchecked(sp, err)}, nil
+		}
+	}
+	sp := specIn(s.broker.State())
+	switch {
 	case sp.Phase == finished:
 		return nil, errors.New("no migration is running: after a finish, migrate back returns to RabbitMQ")
 	case !sp.active():
 		return nil, errors.New("no migration is running")
 	case r.GetForce():
-		sp.Phase, sp.Back = aborted, false
+		sp.Back, sp.Forced, sp.Awaited = false, true, false
+		sp.end(aborted, s.broker.State())
+		if err := s.store(ctx, sp, sp.update()); err != nil {
+			return nil, err
+		}
+		return s.releaseFor(ctx, sp), nil
 	case r.GetAbort() && sp.Settled:
-		return s.abortSettled(ctx, r)
+		warnings, err := s.abortSettled(ctx, r)
+		return &adminv1.EndMigrationResponse{Warnings: warnings}, err
 	case r.GetAbort():
 		sp.Phase = aborting
 	default:
 		sp.Phase = finishing
 		sp.Settled, sp.Back = sp.Settled || sp.Back, false
 	}
-	sp.RestartDelays, sp.IgnoreIdleClients, sp.OnlyChosen = r.GetRestartDelays(), r.GetIgnoreIdleClients(), r.GetOnlyChosen()
-	sp.Risks = r.GetAcceptDifferences() && !r.GetAbort()
+	sp.obey(r)
 	if sp.Risks {
 		if err := s.acceptPresent(ctx, sp); err != nil {
 			return nil, err
 		}
 	}
-	update, current := sp.update(), s.broker.State().Migration()
+	answer, current := new(adminv1.EndMigrationResponse), s.broker.State().Migration()
 	if sp.Phase == aborting && !sp.Back { // first, because the end of the job deletes the login
-		warnings = s.accompanyAbort(ctx, sp, decodeSeen(current.Seen))
+		answer.Warnings = s.accompanyAbort(ctx, sp, decodeSeen(current.Seen))
 	}
+	update := sp.update()
 	repeated := slices.Equal(update.Spec, current.Spec) && (r.GetAbort() || !awaitsRetry(s.broker.State()))
 	if repeated || (specIn(s.broker.State()).Phase == aborted && r.GetAbort()) {
-		return warnings, nil
+		return answer, nil
 	}
-	if err := s.commit(ctx, update); err != nil || sp.active() {
-		return warnings, err
+	return answer, s.commit(ctx, update)
+}
+
+// store commits an update of sp, which can then be changed and stored again.
+func (s *Service) store(ctx context.Context, sp *spec, u meta.UpdateMigration) error {
+	err := s.commit(ctx, u)
+	if err == nil {
+		sp.revision++
 	}
-	if err := s.cleanUp(ctx, sp, false); err != nil {
-		warnings = strings.Split(err.Error(), "\n")
-	}
-	return warnings, nil
+	return err
 }
 
 func (s *Service) commit(ctx context.Context, u meta.UpdateMigration) error {

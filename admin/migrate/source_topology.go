@@ -103,7 +103,7 @@ func (v *survey) topology(sp *spec, alternate func(name) (string, bool)) *Topolo
 	t := &Topology{Places: make(map[Place]Traits), Routes: make(map[Route]bool)}
 	for n, q := range v.queues {
 		if sp.chosen(n.VHost) && !q.standIn() {
-			t.Places[Place{n.VHost, n.Name, false}] = Traits{Fleeting: !q.Durable || q.AutoDelete || q.expires}
+			t.Places[Place{n.VHost, n.Name, false}] = Traits{Fleeting: q.fleeting()}
 		}
 	}
 	for n, x := range v.exchanges {

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
@@ -54,7 +55,7 @@ type spec struct {
 	AMQP     []string // URIs without a login
 	Nodes    []node   // of a RabbitMQ that has several
 	CA       string
-	Login    login  // empty once the migration has ended
+	Login    login  // empty after the end, unless LoginUntil is set
 	Cluster  string // RabbitMQ's cluster ID, or its cluster name if it reports no ID
 	Version  string
 	VHosts   []string // sorted
@@ -73,6 +74,16 @@ type spec struct {
 	Back    bool       `json:",omitempty"` // all that the chosen vhosts have here takes part in the abort
 	Settled bool       `json:",omitempty"` // the applications lived here before the start
 	Links   []objectID `json:",omitempty"` // those that RabbitMQ had; see linkID
+
+	// Operator is the user of the way back's URL, who keeps the password that it has at RabbitMQ.
+	Operator string     `json:",omitempty"`
+	Omitted  []objectID `json:",omitempty"` // sorted; see omit
+	Forced   bool       `json:",omitempty"` // the abort has left the messages where they were
+
+	// See ended.go.
+	Awaited    bool      `json:",omitempty"` // a command will report the end
+	LoginUntil time.Time `json:",omitzero"`  // needs meta.FeatureKeptLogins
+	Resumed    uint64    `json:",omitempty"` // the revision from which it has begun again under the same ID
 
 	// Trial is the record of a trial whose copies are in this cluster.
 	Trial json.RawMessage `json:",omitempty"`
@@ -110,9 +121,24 @@ func (s *spec) leaving() side {
 	return there
 }
 
+// obey takes over the choices of a finish or an abort.
+func (s *spec) obey(r *adminv1.EndMigrationRequest) {
+	s.RestartDelays, s.IgnoreIdleClients, s.OnlyChosen = r.GetRestartDelays(), r.GetIgnoreIdleClients(), r.GetOnlyChosen()
+	s.Risks = r.GetAcceptDifferences() && !r.GetAbort()
+	s.Awaited = r.GetKeepLogin() && !r.GetForce()
+}
+
+// checkCluster returns an error if a survey is not that of the migration's RabbitMQ.
+func (s *spec) checkCluster(remote *survey) error {
+	if remote.cluster != "" && remote.cluster != s.Cluster {
+		return fmt.Errorf("%s now leads to another cluster than at the start", s.From)
+	}
+	return nil
+}
+
 // update returns the command that stores s.
 func (s spec) update() meta.UpdateMigration {
-	if !s.active() {
+	if !s.active() && s.LoginUntil.IsZero() {
 		s.Login = login{}
 	}
 	encoded, _ := json.Marshal(s) // plain fields always encode

@@ -51,6 +51,9 @@ func (s *Service) Stored() (status *adminv1.Migration, active bool) {
 	if !sp.active() { // those of a running job may yet be averted
 		status.Warnings = progress.GetWarnings()
 	}
+	if !sp.active() && !sp.Forced {
+		status.Check = progress.GetCheck()
+	}
 	return status, sp.active()
 }
 
@@ -208,6 +211,12 @@ func encodeProgress(m *adminv1.Migration, losses []string) []byte {
 	return b
 }
 
+// withCheck adds a result to what encodeProgress has returned.
+func withCheck(progress []byte, result *adminv1.Check) []byte {
+	b, _ := proto.MarshalOptions{}.MarshalAppend(progress, &adminv1.Migration{Check: result}) // its strings are valid UTF-8
+	return b
+}
+
 func decodeProgress(s *meta.State) *adminv1.Migration {
 	m := new(adminv1.Migration)
 	_ = proto.Unmarshal(s.Migration().Progress, m) // encodeProgress has made it
@@ -248,7 +257,7 @@ func (r *runner) save(ctx context.Context) {
 	if b := r.seen.encode(); current && !bytes.Equal(b, old.Seen) {
 		update.Seen = b
 	}
-	if now.ID != r.spec.ID {
+	if now.ID != r.spec.ID || (!now.active() && !now.Forced) { // an end has saved more
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), savePause)

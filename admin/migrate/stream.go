@@ -24,7 +24,7 @@ const (
 )
 
 func (v *survey) hasClients(vhost string) bool {
-	return slices.ContainsFunc(v.clients, func(c *adminv1.MigrationClient) bool { return c.GetVhost() == vhost })
+	return slices.ContainsFunc(v.clients, func(c *adminv1.MigrationClient) bool { return c.GetVhost() == vhost || c.GetVhost() == "" })
 }
 
 // wakeStream starts the copies of a stream. At the end, the broker that is being left gets none unless it

@@ -59,6 +59,8 @@ type survey struct {
 	originals    map[string]map[object]*original // by vhost
 }
 
+func (v *survey) hasVHost(vhost string) bool { return v.exchanges[name{vhost, "amq.direct"}] != nil }
+
 type binding struct {
 	vhost, source, destination, key string
 	toExchange                      bool
@@ -103,6 +105,9 @@ func (q *queueInfo) private() bool {
 	like := meta.Queue{Name: q.Queue, Durable: q.Durable, Exclusive: q.Exclusive}
 	return !like.Lasts(meta.ThroughExport)
 }
+
+// fleeting reports whether q can go without a command.
+func (q *queueInfo) fleeting() bool { return !q.Durable || q.AutoDelete || q.expires }
 
 // standIn reports whether q collects messages for a private queue of the other broker.
 func (q *queueInfo) standIn() bool { return isOwn(q.Queue) }

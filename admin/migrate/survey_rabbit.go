@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/release"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -57,6 +58,7 @@ func (m *management) surveyNode(ctx context.Context) (*survey, error) {
 	v.rules.live, v.rules.sampled = make(map[object]assignment), make(map[object]assignment)
 	for _, read := range []func(context.Context, *survey) error{
 		m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers, m.readPolicies, m.readVHosts, m.readCluster,
+		m.readDeprecations,
 	} {
 		if err := read(ctx, v); err != nil {
 			return nil, err
@@ -104,6 +106,24 @@ func (m *management) readCluster(ctx context.Context, v *survey) error {
 		}
 	}
 	return err
+}
+
+// readDeprecations finds the deprecated features that the operator has switched on or off.
+func (m *management) readDeprecations(ctx context.Context, v *survey) error {
+	if v.rules.Before(4, 0) {
+		return nil
+	}
+	var rows []struct{ Name, State string }
+	if err := m.get(ctx, "deprecated-features", &rows); err != nil && !refused(err, http.StatusNotFound) {
+		return err
+	}
+	v.rules.Permits = make(map[string]bool)
+	for _, row := range rows {
+		if row.State != "" {
+			v.rules.Permits[row.Name] = row.State == "permitted"
+		}
+	}
+	return nil
 }
 
 func (m *management) readVHosts(ctx context.Context, v *survey) error {
@@ -221,15 +241,6 @@ func (m *management) readBindings(ctx context.Context, v *survey) error {
 // readClients lists the connections. One whose channels are not all in the statistics may have
 // published, and has the role unknown.
 func (m *management) readClients(ctx context.Context, v *survey) error {
-	type connection struct {
-		Name                  string
-		VHost, User, Protocol maybe[string]
-		Channels              maybe[int]
-		Properties            maybe[struct {
-			Name    string `json:"connection_name"`
-			Product string
-		}] `json:"client_properties"`
-	}
 	var live, sampled []connection
 	var channels []struct {
 		Connection maybe[name]             `json:"connection_details"`
@@ -254,6 +265,16 @@ func (m *management) readClients(ctx context.Context, v *survey) error {
 		return err
 	}
 	v.node, v.version = overview.Node, overview.Version
+	if release.Rabbit43(v.version) {
+		tracked, unfound, err := m.readTracked(ctx, slices.Concat(sampled, live))
+		if err != nil {
+			return err
+		}
+		live = append(live, tracked...)
+		if unfound > 0 {
+			v.clients = append(v.clients, unlisted(unfound))
+		}
+	}
 	counted, published, consumers := make(map[string]int), make(map[string]int64), make(map[string]int64)
 	for _, ch := range channels {
 		if of := ch.Connection.value.Name; ch.Consumers.known {

@@ -98,6 +98,7 @@ const (
 	FeatureTransactions  Feature = 20 // stored; Transaction
 	FeatureManaged       Feature = 20 // stored; objects name the owner whose files manage them
 	FeatureAltering      Feature = 20 // stored; queues and exchanges change their arguments in place
+	FeatureKeptLogins    Feature = 20 // a migration that has ended keeps its login until it has cleaned up
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given

@@ -209,7 +209,7 @@ func (m *migration) checkAbortAfterFinish() {
 	m.wantParts(refusal, "RabbitMQ may discard messages of queue 'newer'")
 	m.old.API(m.t, "DELETE", "policies/%2F/stale", nil, nil)
 
-	m.script("migrate start --from "+m.from, "migrate abort --wait 2m", "migrate back")
+	m.script("migrate start --from "+m.from, "migrate abort --wait 2m")
 	old := m.there()
 	m.expect(old.subscribe("newer", nil), 0, 5)
 	m.collect(old.subscribe("log", fromFirst), make(map[string]bool), 10)

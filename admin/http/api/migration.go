@@ -39,7 +39,8 @@ func showMigration(m *adminv1.Migration) *object {
 	return obj("phase", phase, "from", m.GetFrom(), "version", m.GetVersion(), "vhosts", m.GetVhosts(), "node", m.GetNode(),
 		"surveyed", m.GetSurveyed().AsTime().UnixMilli(), "error", m.GetError(), "left", m.GetLeft(), "moved", m.GetMoved(),
 		"returned", m.GetReturned(), "here", m.GetHere(), "obstacles", m.GetObstacles(), "warnings", m.GetWarnings(),
-		"queue_count", m.GetQueueCount(), "client_count", m.GetClientCount(), "queues", queues, "clients", clients, "back", m.GetBack())
+		"queue_count", m.GetQueueCount(), "client_count", m.GetClientCount(), "queues", queues, "clients", clients, "back", m.GetBack(),
+		"check", showCheck(m.GetCheck()))
 }
 
 func showPlan(p *adminv1.MigrationPlan) *object {
@@ -49,7 +50,11 @@ func showPlan(p *adminv1.MigrationPlan) *object {
 			"loss", d.GetLoss(), "discarded", d.GetDiscarded(), "held", d.GetHeld()))
 	}
 	return obj("source", showMigration(p.GetSource()), "bytes", p.GetBytes(), "definitions", p.GetDefinitions(), "left_out", p.GetLeftOut(),
-		"notes", p.GetNotes(), "differences", differences)
+		"notes", p.GetNotes(), "differences", differences, "refusal", p.GetRefusal(), "check", showCheck(p.GetCheck()))
+}
+
+func showCheck(c *adminv1.Check) *object {
+	return obj("failures", c.GetFailures(), "failure_count", c.GetFailureCount(), "left_out", c.GetLeftOut(), "left_out_count", c.GetLeftOutCount())
 }
 
 func (c *call) migrationOptions() (*adminv1.MigrationOptions, error) {
@@ -100,9 +105,7 @@ func migrateBack(c *call) (any, error) {
 		return nil, f.err
 	}
 	r, err := c.migrations().MigrateBack(c.ctx(), request)
-	plan := showPlan(r.GetPlan())
-	plan.add("refusal", r.GetPlan().GetRefusal())
-	return plan, err
+	return showPlan(r.GetPlan()), err
 }
 
 func finishMigration(c *call) (any, error) { return c.endMigration(false) }
@@ -111,10 +114,11 @@ func abortMigration(c *call) (any, error)  { return c.endMigration(true) }
 func (c *call) endMigration(abort bool) (any, error) {
 	f := c.fields()
 	request := &adminv1.EndMigrationRequest{Abort: abort, Force: f.flag("force"), RestartDelays: f.flag("restart_delays"),
-		IgnoreIdleClients: f.flag("ignore_idle_clients"), OnlyChosen: f.flag("only_chosen"), AcceptDifferences: f.flag("accept_differences")}
+		IgnoreIdleClients: f.flag("ignore_idle_clients"), OnlyChosen: f.flag("only_chosen"), AcceptDifferences: f.flag("accept_differences"),
+		Url: f.text("from")}
 	if f.err != nil {
 		return nil, f.err
 	}
 	r, err := c.migrations().EndMigration(c.ctx(), request)
-	return obj("warnings", r.GetWarnings()), err
+	return obj("warnings", r.GetWarnings(), "check", showCheck(r.GetCheck())), err
 }

@@ -227,7 +227,9 @@ type Migration struct {
 	// The abort is that of MigrateBack.
 	Back bool `protobuf:"varint,18,opt,name=back,proto3" json:"back,omitempty"`
 	// Counts the commands that have changed the migration.
-	Revision      uint64 `protobuf:"varint,19,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,19,opt,name=revision,proto3" json:"revision,omitempty"`
+	// How both brokers compared at the end. Not set before the end, and after a forced one.
+	Check         *Check `protobuf:"bytes,20,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -393,6 +395,13 @@ func (x *Migration) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Migration) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
 }
 
 // MigrationQueue is a queue at both brokers.
@@ -664,8 +673,10 @@ type MigrationPlan struct {
 	Notes []string `protobuf:"bytes,5,rep,name=notes,proto3" json:"notes,omitempty"`
 	// Each queue and exchange whose settings here will differ from those at RabbitMQ.
 	Differences []*MigrationDifference `protobuf:"bytes,6,rep,name=differences,proto3" json:"differences,omitempty"`
-	// Only in a dry run of MigrateBack: the error with which the real call fails before it changes anything; empty if there is none.
-	Refusal       string `protobuf:"bytes,7,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// In PlanMigration and a dry run of MigrateBack: the error with which the real call fails before it changes anything; empty if there is none.
+	Refusal string `protobuf:"bytes,7,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// In StartMigration: how this cluster compares with the import. In MigrateBack: why one that has ended cannot be checked again.
+	Check         *Check `protobuf:"bytes,8,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -747,6 +758,13 @@ func (x *MigrationPlan) GetRefusal() string {
 		return x.Refusal
 	}
 	return ""
+}
+
+func (x *MigrationPlan) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
 }
 
 // MigrationDifference is a queue or exchange that cannot keep the settings that it has at RabbitMQ.
@@ -1149,8 +1167,14 @@ type EndMigrationRequest struct {
 	OnlyChosen bool `protobuf:"varint,5,opt,name=only_chosen,json=onlyChosen,proto3" json:"only_chosen,omitempty"`
 	// Without abort: accept the present differences in settings, and move the messages that they may discard.
 	AcceptDifferences bool `protobuf:"varint,6,opt,name=accept_differences,json=acceptDifferences,proto3" json:"accept_differences,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As from in MigrationOptions. It is used only after the end, in place of the migration's own login.
+	Url string `protobuf:"bytes,7,opt,name=url,proto3" json:"url,omitempty"`
+	// Keep the migration's login after the end, until release_login or for a day, so that a repeated call needs no url.
+	KeepLogin bool `protobuf:"varint,8,opt,name=keep_login,json=keepLogin,proto3" json:"keep_login,omitempty"`
+	// Only delete the user of a migration that has ended, and forget its login.
+	ReleaseLogin  bool `protobuf:"varint,9,opt,name=release_login,json=releaseLogin,proto3" json:"release_login,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EndMigrationRequest) Reset() {
@@ -1225,11 +1249,34 @@ func (x *EndMigrationRequest) GetAcceptDifferences() bool {
 	return false
 }
 
+func (x *EndMigrationRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *EndMigrationRequest) GetKeepLogin() bool {
+	if x != nil {
+		return x.KeepLogin
+	}
+	return false
+}
+
+func (x *EndMigrationRequest) GetReleaseLogin() bool {
+	if x != nil {
+		return x.ReleaseLogin
+	}
+	return false
+}
+
 // EndMigrationResponse confirms the request.
 type EndMigrationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What an abort changes or leaves here, or what a forced one could not remove from RabbitMQ.
-	Warnings      []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// What an abort changes or leaves here, or what could not be removed from RabbitMQ.
+	Warnings []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Why a migration that has ended cannot be checked again.
+	Check         *Check `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1271,6 +1318,13 @@ func (x *EndMigrationResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *EndMigrationResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
+}
+
 // MigrateBackRequest moves this cluster to a RabbitMQ.
 type MigrateBackRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1282,8 +1336,10 @@ type MigrateBackRequest struct {
 	RestartDelays bool `protobuf:"varint,3,opt,name=restart_delays,json=restartDelays,proto3" json:"restart_delays,omitempty"`
 	// As in EndMigrationRequest.
 	IgnoreIdleClients bool `protobuf:"varint,4,opt,name=ignore_idle_clients,json=ignoreIdleClients,proto3" json:"ignore_idle_clients,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As in EndMigrationRequest.
+	KeepLogin     bool `protobuf:"varint,5,opt,name=keep_login,json=keepLogin,proto3" json:"keep_login,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MigrateBackRequest) Reset() {
@@ -1344,6 +1400,13 @@ func (x *MigrateBackRequest) GetIgnoreIdleClients() bool {
 	return false
 }
 
+func (x *MigrateBackRequest) GetKeepLogin() bool {
+	if x != nil {
+		return x.KeepLogin
+	}
+	return false
+}
+
 // MigrateBackResponse reports the beginning of the way back.
 type MigrateBackResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1394,7 +1457,7 @@ var File_proto_admin_v1_migration_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/admin/v1/migration.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc5\x01\n" +
+	"\x1eproto/admin/v1/migration.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/check.proto\"\xc5\x01\n" +
 	"\x10MigrationOptions\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x12\n" +
 	"\x04amqp\x18\x02 \x03(\tR\x04amqp\x12\x0e\n" +
@@ -1402,7 +1465,7 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\x06vhosts\x18\x04 \x03(\tR\x06vhosts\x12\x16\n" +
 	"\x06quorum\x18\x05 \x01(\tR\x06quorum\x12\x1a\n" +
 	"\bprefetch\x18\x06 \x01(\rR\bprefetch\x12-\n" +
-	"\x12accept_differences\x18\a \x01(\bR\x11acceptDifferences\"\xea\x04\n" +
+	"\x12accept_differences\x18\a \x01(\bR\x11acceptDifferences\"\x99\x05\n" +
 	"\tMigration\x126\n" +
 	"\x05phase\x18\x01 \x01(\x0e2 .brokerd.admin.v1.MigrationPhaseR\x05phase\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x18\n" +
@@ -1424,7 +1487,8 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"queueCount\x12!\n" +
 	"\fclient_count\x18\x11 \x01(\x04R\vclientCount\x12\x12\n" +
 	"\x04back\x18\x12 \x01(\bR\x04back\x12\x1a\n" +
-	"\brevision\x18\x13 \x01(\x04R\brevision\"\xb5\x03\n" +
+	"\brevision\x18\x13 \x01(\x04R\brevision\x12-\n" +
+	"\x05check\x18\x14 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\xb5\x03\n" +
 	"\x0eMigrationQueue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1447,7 +1511,7 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12\x16\n" +
 	"\x06client\x18\x04 \x01(\tR\x06client\x12\x1a\n" +
 	"\bprotocol\x18\x05 \x01(\tR\bprotocol\x12\x12\n" +
-	"\x04role\x18\x06 \x01(\tR\x04role\"\x82\x03\n" +
+	"\x04role\x18\x06 \x01(\tR\x04role\"\xb1\x03\n" +
 	"\rMigrationPlan\x123\n" +
 	"\x06source\x18\x01 \x01(\v2\x1b.brokerd.admin.v1.MigrationR\x06source\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12R\n" +
@@ -1455,7 +1519,8 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\bleft_out\x18\x04 \x03(\tR\aleftOut\x12\x14\n" +
 	"\x05notes\x18\x05 \x03(\tR\x05notes\x12G\n" +
 	"\vdifferences\x18\x06 \x03(\v2%.brokerd.admin.v1.MigrationDifferenceR\vdifferences\x12\x18\n" +
-	"\arefusal\x18\a \x01(\tR\arefusal\x1a>\n" +
+	"\arefusal\x18\a \x01(\tR\arefusal\x12-\n" +
+	"\x05check\x18\b \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\x1a>\n" +
 	"\x10DefinitionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xad\x01\n" +
@@ -1481,7 +1546,7 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\n" +
 	"local_only\x18\x02 \x01(\bR\tlocalOnly\"Q\n" +
 	"\x14GetMigrationResponse\x129\n" +
-	"\tmigration\x18\x01 \x01(\v2\x1b.brokerd.admin.v1.MigrationR\tmigration\"\xe8\x01\n" +
+	"\tmigration\x18\x01 \x01(\v2\x1b.brokerd.admin.v1.MigrationR\tmigration\"\xbe\x02\n" +
 	"\x13EndMigrationRequest\x12\x14\n" +
 	"\x05abort\x18\x01 \x01(\bR\x05abort\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
@@ -1489,14 +1554,21 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\x13ignore_idle_clients\x18\x04 \x01(\bR\x11ignoreIdleClients\x12\x1f\n" +
 	"\vonly_chosen\x18\x05 \x01(\bR\n" +
 	"onlyChosen\x12-\n" +
-	"\x12accept_differences\x18\x06 \x01(\bR\x11acceptDifferences\"2\n" +
+	"\x12accept_differences\x18\x06 \x01(\bR\x11acceptDifferences\x12\x10\n" +
+	"\x03url\x18\a \x01(\tR\x03url\x12\x1d\n" +
+	"\n" +
+	"keep_login\x18\b \x01(\bR\tkeepLogin\x12#\n" +
+	"\rrelease_login\x18\t \x01(\bR\freleaseLogin\"a\n" +
 	"\x14EndMigrationResponse\x12\x1a\n" +
-	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"\xc6\x01\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\x12-\n" +
+	"\x05check\x18\x02 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\xe5\x01\n" +
 	"\x12MigrateBackRequest\x12@\n" +
 	"\tmigration\x18\x01 \x01(\v2\".brokerd.admin.v1.MigrationOptionsR\tmigration\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12%\n" +
 	"\x0erestart_delays\x18\x03 \x01(\bR\rrestartDelays\x12.\n" +
-	"\x13ignore_idle_clients\x18\x04 \x01(\bR\x11ignoreIdleClients\"J\n" +
+	"\x13ignore_idle_clients\x18\x04 \x01(\bR\x11ignoreIdleClients\x12\x1d\n" +
+	"\n" +
+	"keep_login\x18\x05 \x01(\bR\tkeepLogin\"J\n" +
 	"\x13MigrateBackResponse\x123\n" +
 	"\x04plan\x18\x01 \x01(\v2\x1f.brokerd.admin.v1.MigrationPlanR\x04plan*\xc6\x01\n" +
 	"\x0eMigrationPhase\x12\x1f\n" +
@@ -1547,37 +1619,41 @@ var file_proto_admin_v1_migration_proto_goTypes = []any{
 	(*MigrateBackResponse)(nil),    // 16: brokerd.admin.v1.MigrateBackResponse
 	nil,                            // 17: brokerd.admin.v1.MigrationPlan.DefinitionsEntry
 	(*timestamppb.Timestamp)(nil),  // 18: google.protobuf.Timestamp
+	(*Check)(nil),                  // 19: brokerd.admin.v1.Check
 }
 var file_proto_admin_v1_migration_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Migration.phase:type_name -> brokerd.admin.v1.MigrationPhase
 	18, // 1: brokerd.admin.v1.Migration.surveyed:type_name -> google.protobuf.Timestamp
 	3,  // 2: brokerd.admin.v1.Migration.queues:type_name -> brokerd.admin.v1.MigrationQueue
 	4,  // 3: brokerd.admin.v1.Migration.clients:type_name -> brokerd.admin.v1.MigrationClient
-	2,  // 4: brokerd.admin.v1.MigrationPlan.source:type_name -> brokerd.admin.v1.Migration
-	17, // 5: brokerd.admin.v1.MigrationPlan.definitions:type_name -> brokerd.admin.v1.MigrationPlan.DefinitionsEntry
-	6,  // 6: brokerd.admin.v1.MigrationPlan.differences:type_name -> brokerd.admin.v1.MigrationDifference
-	1,  // 7: brokerd.admin.v1.PlanMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
-	5,  // 8: brokerd.admin.v1.PlanMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
-	1,  // 9: brokerd.admin.v1.StartMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
-	5,  // 10: brokerd.admin.v1.StartMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
-	2,  // 11: brokerd.admin.v1.GetMigrationResponse.migration:type_name -> brokerd.admin.v1.Migration
-	1,  // 12: brokerd.admin.v1.MigrateBackRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
-	5,  // 13: brokerd.admin.v1.MigrateBackResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
-	7,  // 14: brokerd.admin.v1.MigrationService.PlanMigration:input_type -> brokerd.admin.v1.PlanMigrationRequest
-	9,  // 15: brokerd.admin.v1.MigrationService.StartMigration:input_type -> brokerd.admin.v1.StartMigrationRequest
-	11, // 16: brokerd.admin.v1.MigrationService.GetMigration:input_type -> brokerd.admin.v1.GetMigrationRequest
-	13, // 17: brokerd.admin.v1.MigrationService.EndMigration:input_type -> brokerd.admin.v1.EndMigrationRequest
-	15, // 18: brokerd.admin.v1.MigrationService.MigrateBack:input_type -> brokerd.admin.v1.MigrateBackRequest
-	8,  // 19: brokerd.admin.v1.MigrationService.PlanMigration:output_type -> brokerd.admin.v1.PlanMigrationResponse
-	10, // 20: brokerd.admin.v1.MigrationService.StartMigration:output_type -> brokerd.admin.v1.StartMigrationResponse
-	12, // 21: brokerd.admin.v1.MigrationService.GetMigration:output_type -> brokerd.admin.v1.GetMigrationResponse
-	14, // 22: brokerd.admin.v1.MigrationService.EndMigration:output_type -> brokerd.admin.v1.EndMigrationResponse
-	16, // 23: brokerd.admin.v1.MigrationService.MigrateBack:output_type -> brokerd.admin.v1.MigrateBackResponse
-	19, // [19:24] is the sub-list for method output_type
-	14, // [14:19] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	19, // 4: brokerd.admin.v1.Migration.check:type_name -> brokerd.admin.v1.Check
+	2,  // 5: brokerd.admin.v1.MigrationPlan.source:type_name -> brokerd.admin.v1.Migration
+	17, // 6: brokerd.admin.v1.MigrationPlan.definitions:type_name -> brokerd.admin.v1.MigrationPlan.DefinitionsEntry
+	6,  // 7: brokerd.admin.v1.MigrationPlan.differences:type_name -> brokerd.admin.v1.MigrationDifference
+	19, // 8: brokerd.admin.v1.MigrationPlan.check:type_name -> brokerd.admin.v1.Check
+	1,  // 9: brokerd.admin.v1.PlanMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
+	5,  // 10: brokerd.admin.v1.PlanMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
+	1,  // 11: brokerd.admin.v1.StartMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
+	5,  // 12: brokerd.admin.v1.StartMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
+	2,  // 13: brokerd.admin.v1.GetMigrationResponse.migration:type_name -> brokerd.admin.v1.Migration
+	19, // 14: brokerd.admin.v1.EndMigrationResponse.check:type_name -> brokerd.admin.v1.Check
+	1,  // 15: brokerd.admin.v1.MigrateBackRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
+	5,  // 16: brokerd.admin.v1.MigrateBackResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
+	7,  // 17: brokerd.admin.v1.MigrationService.PlanMigration:input_type -> brokerd.admin.v1.PlanMigrationRequest
+	9,  // 18: brokerd.admin.v1.MigrationService.StartMigration:input_type -> brokerd.admin.v1.StartMigrationRequest
+	11, // 19: brokerd.admin.v1.MigrationService.GetMigration:input_type -> brokerd.admin.v1.GetMigrationRequest
+	13, // 20: brokerd.admin.v1.MigrationService.EndMigration:input_type -> brokerd.admin.v1.EndMigrationRequest
+	15, // 21: brokerd.admin.v1.MigrationService.MigrateBack:input_type -> brokerd.admin.v1.MigrateBackRequest
+	8,  // 22: brokerd.admin.v1.MigrationService.PlanMigration:output_type -> brokerd.admin.v1.PlanMigrationResponse
+	10, // 23: brokerd.admin.v1.MigrationService.StartMigration:output_type -> brokerd.admin.v1.StartMigrationResponse
+	12, // 24: brokerd.admin.v1.MigrationService.GetMigration:output_type -> brokerd.admin.v1.GetMigrationResponse
+	14, // 25: brokerd.admin.v1.MigrationService.EndMigration:output_type -> brokerd.admin.v1.EndMigrationResponse
+	16, // 26: brokerd.admin.v1.MigrationService.MigrateBack:output_type -> brokerd.admin.v1.MigrateBackResponse
+	22, // [22:27] is the sub-list for method output_type
+	17, // [17:22] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_migration_proto_init() }
@@ -1585,6 +1661,7 @@ func file_proto_admin_v1_migration_proto_init() {
 	if File_proto_admin_v1_migration_proto != nil {
 		return
 	}
+	file_proto_admin_v1_check_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -40,6 +40,7 @@ type MigrationServiceClient interface {
 	// GetMigration describes the current or last migration.
 	GetMigration(ctx context.Context, in *GetMigrationRequest, opts ...grpc.CallOption) (*GetMigrationResponse, error)
 	// EndMigration begins to finish or abort the migration, and returns at once. GetMigration shows when that is complete.
+	// After the end, the same call begins it once more if it has a login for RabbitMQ.
 	EndMigration(ctx context.Context, in *EndMigrationRequest, opts ...grpc.CallOption) (*EndMigrationResponse, error)
 	// MigrateBack gives a RabbitMQ this cluster's definitions, and begins to move all messages there. It needs no earlier migration, and
 	// can be repeated. GetMigration shows it as an abort.
@@ -118,6 +119,7 @@ type MigrationServiceServer interface {
 	// GetMigration describes the current or last migration.
 	GetMigration(context.Context, *GetMigrationRequest) (*GetMigrationResponse, error)
 	// EndMigration begins to finish or abort the migration, and returns at once. GetMigration shows when that is complete.
+	// After the end, the same call begins it once more if it has a login for RabbitMQ.
 	EndMigration(context.Context, *EndMigrationRequest) (*EndMigrationResponse, error)
 	// MigrateBack gives a RabbitMQ this cluster's definitions, and begins to move all messages there. It needs no earlier migration, and
 	// can be repeated. GetMigration shows it as an abort.

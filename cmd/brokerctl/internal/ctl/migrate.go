@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/internal/shell"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -42,10 +43,14 @@ func sourceFlags(fs *pflag.FlagSet) {
 // rabbitFlags adds the flags that lead to RabbitMQ. flag is the one with its URL: from or to.
 func rabbitFlags(fs *pflag.FlagSet, flag string) {
 	fs.String(flag, "", "RabbitMQ's management listener and an administrator, http://USER@HOST:15672")
-	fs.String(flag+"-password-file", "", "file with that user's password (or in the URL, "+passwordVariable(flag)+" or a prompt)")
+	passwordFileFlag(fs, flag)
 	fs.String(flag+"-ca", "", "file with the CAs to trust for https and amqps, PEM (default: the nodes' system CAs)")
 	fs.StringArray("amqp", nil, "RabbitMQ's AMQP listener, amqp[s]://HOST:PORT; repeat it for several nodes (default: the host of --"+flag+")")
 	fs.StringSlice("vhosts", nil, "virtual hosts to migrate, a,b,c (default: --vhost if given, or all)")
+}
+
+func passwordFileFlag(fs *pflag.FlagSet, flag string) {
+	fs.String(flag+"-password-file", "", "file with that user's password (or in the URL, "+passwordVariable(flag)+" or a prompt)")
 }
 
 func passwordVariable(flag string) string { return "BROKERCTL_" + strings.ToUpper(flag) + "_PASSWORD" }
@@ -55,7 +60,7 @@ func prefetchFlag(fs *pflag.FlagSet) {
 }
 
 func acceptDifferencesFlag(fs *pflag.FlagSet) {
-	fs.Bool("accept-differences", false, "also move the messages of queues whose settings here may discard what RabbitMQ keeps")
+	fs.Bool("accept-differences", false, "go on although the settings here may discard messages that are kept so far")
 }
 
 func (c *Call) migrationOptions() (*adminv1.MigrationOptions, error) {
@@ -120,8 +125,11 @@ var migratePlan = Verb{
 		if err != nil {
 			return err
 		}
-		return c.showMigrationPlan(r.GetPlan(), fmt.Sprintf("Nothing was changed. Start the migration with the same flags (%s).",
-			shell.Help("migrate start")))
+		next := fmt.Sprintf("Start the migration with the same flags (%s).", shell.Help("migrate start"))
+		if refusal := r.GetPlan().GetRefusal(); refusal != "" {
+			next = "With the same flags, " + refusal
+		}
+		return c.showMigrationPlan(r.GetPlan(), "Nothing was changed. "+next)
 	},
 }
 
@@ -137,13 +145,20 @@ var migrateStart = Verb{
 		if err != nil {
 			return err
 		}
-		stop := c.working("importing the definitions")
+		stop, begin := c.working("importing the definitions"), time.Now()
 		r, err := c.migrations().StartMigration(c.Long(), &adminv1.StartMigrationRequest{Migration: o})
 		if stop(); err != nil {
 			return err
 		}
-		return c.showMigrationPlan(r.GetPlan(), fmt.Sprintf("The migration runs. Move the applications, then run %s",
-			shell.Offer(c.ClusterID(), "migrate finish")))
+		last := fmt.Sprintf("The migration runs. Move the applications, then run %s", shell.Offer(c.ClusterID(), "migrate finish"))
+		failure := c.checked(r.GetPlan().GetCheck())
+		if failure == nil {
+			failure = c.awaitJob(defaultTimeout + time.Since(begin)) // the job reads as much as the start
+		}
+		if failure != nil {
+			last = "The migration has begun, but is not ready for the applications."
+		}
+		return cmp.Or(c.showMigrationPlan(r.GetPlan(), last), failure)
 	},
 }
 
@@ -181,7 +196,8 @@ var migrateStatus = Verb{
 
 func endFlags(fs *pflag.FlagSet) {
 	drainFlags(fs)
-	sameSourceFlag(fs)
+	fs.String("from", "", "fail unless the migration is from this URL; after the end, check again with its login, http://USER@HOST:15672")
+	passwordFileFlag(fs, "from")
 }
 
 func drainFlags(fs *pflag.FlagSet) {
@@ -194,7 +210,8 @@ var migrateFinish = Verb{
 	Use: "finish", Short: "Move the remaining messages here, and end the migration",
 	Long: "finish succeeds only when every queue in every virtual host of RabbitMQ is empty and no client is connected to it. Otherwise it\n" +
 		"says what is left and exits with 75. The cluster then keeps draining, and ends the migration as soon as it can.\n" +
-		"If the migration has ended but could not carry everything, finish says what, and exits with 1.",
+		"If the migration has ended but could not carry everything, finish says what, and exits with 1. Repeated after the end,\n" +
+		"it checks RabbitMQ again and moves the rest; once it has succeeded, that needs --from.",
 	Example: "brokerctl migrate finish\nbrokerctl migrate finish --wait 10m --only-chosen",
 	Flags: func(fs *pflag.FlagSet) {
 		endFlags(fs)
@@ -221,24 +238,68 @@ func (c *Call) endMigration(abort bool) error {
 	if _, err := c.migration(1); err != nil {
 		return err
 	}
-	r, err := c.migrations().EndMigration(c.Long(), &adminv1.EndMigrationRequest{Abort: abort, Force: c.Bool("force"),
+	request := &adminv1.EndMigrationRequest{Abort: abort, Force: c.Bool("force"), KeepLogin: true,
 		RestartDelays: c.Bool("restart-delays"), IgnoreIdleClients: c.Bool("ignore-idle-clients"), OnlyChosen: c.Bool("only-chosen"),
-		AcceptDifferences: c.Bool("accept-differences")})
+		AcceptDifferences: c.Bool("accept-differences")}
+	r, err := c.migrations().EndMigration(c.Long(), request)
+	if check.Err(r.GetCheck()) != nil && c.Changed("from") { // only now is a password needed
+		if request.Url, err = c.rabbitURL("from"); err != nil {
+			c.Warn("%v", err)
+			return c.checked(r.GetCheck())
+		}
+		r, err = c.migrations().EndMigration(c.Long(), request)
+	}
 	if err != nil {
 		return err
 	}
 	c.WarnAll(r.GetWarnings())
-	if err := c.awaitEnd(abort); err != nil {
+	if err := c.checked(r.GetCheck()); err != nil {
 		return err
 	}
-	m, err := c.migration(0)
+	m, err := c.reachEnd(abort)
 	if err != nil {
 		return err
 	}
-	if err := c.showMigration(c.Out, m); err != nil || abort || len(m.GetWarnings()) == 0 {
+	var result check.Report
+	result.Add(m.GetCheck())
+	if !abort {
+		for _, loss := range m.GetWarnings() {
+			result.Failf("%s", loss)
+		}
+	}
+	if err := c.showMigration(c.Out, m); err != nil {
 		return err
 	}
-	return client.Problemf(client.ExitFailure, "the migration has ended, but could not carry everything: %s", strings.Join(m.GetWarnings(), "; "))
+	return c.checked(result.Proto())
+}
+
+// reachEnd returns the status after the end. The migration keeps its login only if a repeated command
+// has something left to do.
+func (c *Call) reachEnd(abort bool) (*adminv1.Migration, error) {
+	if err := c.awaitEnd(abort); err != nil {
+		return nil, err
+	}
+	m, err := c.migration(0)
+	if err != nil || m.GetCheck() == nil || check.Err(m.GetCheck()) != nil {
+		return m, err
+	}
+	r, err := c.migrations().EndMigration(c.Long(), &adminv1.EndMigrationRequest{Abort: abort, ReleaseLogin: true})
+	c.WarnAll(r.GetWarnings())
+	return m, err
+}
+
+// awaitJob waits until a node has read both brokers for the running migration.
+func (c *Call) awaitJob(limit time.Duration) error {
+	for begin := time.Now(); ; {
+		m, err := c.migration(1)
+		if err != nil || m.GetSurveyed() != nil || m.GetPhase() != adminv1.MigrationPhase_MIGRATION_PHASE_RUNNING {
+			return err
+		}
+		if time.Since(begin) > limit || !tasks.Sleep(c.Ctx, endPause/5) {
+			return cmp.Or(c.Ctx.Err(), error(client.Problemf(client.ExitTemporary,
+				"the definitions are imported, but no message moves yet, and the cluster keeps trying: %s", cmp.Or(m.GetError(), "no node runs the migration"))))
+		}
+	}
 }
 
 // awaitEnd waits while the number of remaining messages keeps reaching new lows.

@@ -35,9 +35,12 @@ var migrateBack = Verb{
 		}
 		stop := c.working("translating the definitions")
 		r, err := c.migrations().MigrateBack(c.Long(), &adminv1.MigrateBackRequest{Migration: o, DryRun: c.Bool("dry-run"),
-			RestartDelays: c.Bool("restart-delays"), IgnoreIdleClients: c.Bool("ignore-idle-clients")})
+			RestartDelays: c.Bool("restart-delays"), IgnoreIdleClients: c.Bool("ignore-idle-clients"), KeepLogin: true})
 		stop()
 		if err != nil {
+			return err
+		}
+		if err := c.checked(r.GetPlan().GetCheck()); err != nil {
 			return err
 		}
 		if err := c.showBackPlan(r.GetPlan()); err != nil {
@@ -49,15 +52,16 @@ var migrateBack = Verb{
 		if c.Bool("dry-run") {
 			return nil
 		}
-		if err := c.awaitEnd(true); err != nil {
+		m, err := c.reachEnd(true)
+		if err != nil {
 			return err
 		}
-		m, err := c.migration(0)
-		if err != nil || c.Format != output.Table { // scripts get one document, the plan
+		if c.Format != output.Table { // scripts get one document, the plan
 			c.WarnAll(m.GetWarnings())
+		} else if err := c.showMigration(c.Out, m); err != nil {
 			return err
 		}
-		return c.showMigration(c.Out, m)
+		return c.checked(m.GetCheck())
 	},
 }
 
@@ -85,6 +89,9 @@ func (p *prose) wayBack(m *adminv1.Migration) {
 	state := "has not ended"
 	if m.GetPhase() == adminv1.MigrationPhase_MIGRATION_PHASE_ABORTED {
 		state = "is complete"
+	}
+	if m.GetCheck().GetFailureCount() > 0 {
+		state = "has ended with problems"
 	}
 	p.line("The way back to %s %s: %d messages moved there, %d here.", m.GetFrom(), state, m.GetReturned(), m.GetMoved())
 	if m.GetSurveyed() != nil {

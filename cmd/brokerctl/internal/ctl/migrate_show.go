@@ -64,6 +64,7 @@ func migrationObject(m *adminv1.Migration) output.Object {
 		{Name: "returned", Value: m.GetReturned()}, {Name: "here", Value: m.GetHere()}, {Name: "obstacles", Value: m.GetObstacles()},
 		{Name: "warnings", Value: m.GetWarnings()}, {Name: "queues", Value: migrationQueueColumns.Objects(m.GetQueues())},
 		{Name: "clients", Value: migrationClientColumns.Objects(m.GetClients())}, {Name: "back", Value: m.GetBack()},
+		{Name: "failures", Value: m.GetCheck().GetFailures()},
 	}
 }
 
@@ -141,7 +142,7 @@ func (c *Call) showMigrationPlan(plan *adminv1.MigrationPlan, last string) error
 	if c.Format != output.Table {
 		return c.Show(output.Object{{Name: "definitions", Value: definitions}, {Name: "left_out", Value: plan.GetLeftOut()},
 			{Name: "notes", Value: plan.GetNotes()}, {Name: "bytes", Value: plan.GetBytes()}, {Name: "source", Value: migrationObject(m)},
-			{Name: "differences", Value: migrationDifferenceColumns.Objects(plan.GetDifferences())}})
+			{Name: "differences", Value: migrationDifferenceColumns.Objects(plan.GetDifferences())}, {Name: "refusal", Value: plan.GetRefusal()}})
 	}
 	var p prose
 	p.list(fmt.Sprintf("Carries over from RabbitMQ %s at %s", m.GetVersion(), m.GetFrom()), definitionCounts(plan))
@@ -165,7 +166,7 @@ func (c *Call) showMigration(w io.Writer, m *adminv1.Migration) error {
 		p.line("There is no migration. A plan reports what one would do (%s).", shell.Help("migrate plan"))
 		return p.print(w)
 	}
-	columns, problems := migrationQueueColumns, m.GetWarnings()
+	columns, problems := migrationQueueColumns, slices.Concat(m.GetWarnings(), m.GetCheck().GetFailures())
 	if m.GetSurveyed() == nil {
 		columns = columns[:storedColumns]
 	}
