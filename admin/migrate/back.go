@@ -153,14 +153,9 @@ func (s *Service) furnish(ctx context.Context, p *backPlan, api *management, inU
 	if inUse.User != "" {
 		earlier = decodeSeen(s.broker.State().Migration().Seen)
 	}
-	for n, q := range r.surveys[here].queues {
+	for n := range r.surveys[here].queues {
 		if !earlier.fromRabbit(object{name: n}) {
 			r.seen[nativeID(n)] = false
-		}
-		if q.stream() && r.surveys[there].queues[n] == nil {
-			if err := r.pairs[n].startOver(ctx); err != nil {
-				return nil, fmt.Errorf("stream %s: %w", n, err)
-			}
 		}
 	}
 	r.mirror(ctx)

@@ -96,10 +96,16 @@ func (s *Service) releaseFor(ctx context.Context, sp *spec) *adminv1.EndMigratio
 }
 
 // releaseInTime is the job of a migration that has ended.
-func (s *Service) releaseInTime(ctx context.Context, sp spec) {
-	if tasks.Sleep(ctx, time.Until(sp.LoginUntil)) {
-		s.releaseAloud(ctx, &sp)
+func (s *Service) releaseInTime(ctx context.Context, sp spec) error {
+	if !tasks.Sleep(ctx, time.Until(sp.LoginUntil)) {
+		return nil
 	}
+	stored := sp.revision
+	s.releaseAloud(ctx, &sp)
+	if sp.revision == stored { // otherwise another job follows, or none is needed
+		return errors.New("the login of the migration could not be released")
+	}
+	return nil
 }
 
 // unchecked is the result of a repeated command that cannot look at RabbitMQ.

@@ -262,6 +262,13 @@ func (m *mirroring) copyQueue(ctx context.Context, to side, n name, q *queueInfo
 	if _, old := m.next[queueID(n)]; !old && to == there {
 		m.next[nativeID(n)] = false
 	}
+	if q.stream() && to == there && m.spec.Phase == aborting { // what an earlier one has got is gone with it
+		if err := m.pairs[n].startOver(ctx); err != nil {
+			m.failures[queueID(n)] = failure{text: fmt.Sprintf("stream %s cannot be copied from its start: %v", n, err)}
+			delete(m.next, queueID(n))
+			return
+		}
+	}
 	declare := q.QueueDeclare
 	if to == there {
 		taken := m.translate(n, q)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -73,6 +74,25 @@ func TestEndComparesTheTopologies(t *testing.T) {
 	r.surveys[here].queues[name{"/", "both"}].counted = false
 	if _, err := r.checkResult(t.Context(), nil); err == nil {
 		t.Error("a queue that is down counts as checked")
+	}
+}
+
+func TestStreamThatRabbitMQHasLostIsCopiedAgain(t *testing.T) {
+	t.Parallel()
+	s, n := newService(t), name{"/", "log"}
+	_, _, err := s.broker.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: n.Name, Durable: true,
+		Arguments: wire.Table{{Name: "x-queue-type", Value: wire.String(meta.TypeStream)}}})
+	testmust.Succeed(t, err)
+	r, conn := s.newRunner(&spec{Phase: aborting, VHosts: []string{"/"}}), new(recordingConn)
+	r.pool.slots.Store(lane{side: there, vhost: "/"}, newSlot(conn))
+	r.seen = seen{queueID(n): false}
+	r.surveys = [2]*survey{there: {}, here: {queues: map[name]*queueInfo{n: {kind: meta.TypeStream, messages: 5}}}}
+	r.match()
+	_, err = r.pairs[n].bookmark(t.Context(), here, stream.OpStoreOffset, 4)
+	testmust.Succeed(t, err)
+	r.mirror(t.Context())
+	if mark, err := r.pairs[n].bookmark(t.Context(), here, stream.OpQueryOffset, 0); err != nil || mark.Found || len(conn.calls) != 1 {
+		t.Errorf("bookmark %+v, %v; declared %v", mark, err, conn.calls)
 	}
 }
 

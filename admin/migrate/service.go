@@ -74,8 +74,7 @@ func (s *Service) Kind() link.Kind {
 					if sp.active() {
 						return s.newRunner(sp).run(ctx)
 					}
-					s.releaseInTime(ctx, *sp)
-					return nil
+					return s.releaseInTime(ctx, *sp)
 				}}}
 		},
 	}
