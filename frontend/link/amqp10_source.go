@@ -32,6 +32,9 @@ type source10 struct {
 	// While the source is wary, it withholds all credit but 1. See Subscription.Wary.
 	wary, fresh bool // fresh: the last message had not been returned before
 	withheld    int
+	// A source that has begun so withholds more while its messages are large.
+	prefetch int // 0 for other sources
+	sizes    Gauge
 
 	// The delivery that is arriving. Its id is not set between deliveries.
 	delivery wire10.Optional
@@ -69,6 +72,7 @@ func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
 	}
 	credit := int(cmp.Or(sub.Prefetch, defaultCredit10))
 	if s.wary = sub.Wary && !IsBrokerd(c); s.wary {
+		s.prefetch = credit
 		credit, s.withheld = 1, credit-1
 	}
 	if !sub.Idle {
@@ -129,12 +133,13 @@ func (s *source10) frame(f *wire10.Frame) error {
 	default:
 		s.count++
 		s.lastTag++
-		m := s.message(s.encoded, s.conn.joinsData())
+		m := message10(s.encoded, s.conn.joinsData(), s.marksFirst)
 		if m.Tag = s.lastTag; !s.settled {
 			s.unsettled[m.Tag] = s.delivery.N
 		}
 		s.put(&s.conn.line, &m)
 		s.fresh = m.Failures == 0
+		s.sizes.Note(&m)
 	}
 	s.delivery, s.encoded = wire10.Optional{}, nil
 	return nil
@@ -144,9 +149,9 @@ func (s *source10) frame(f *wire10.Frame) error {
 // become the body: refusing it would stop the link for good.
 var unreadable = (&wire.Properties{DeliveryMode: 2, Type: "amqp-1.0"}).Append(nil)
 
-// message returns an encoded message as a listener of AMQP 1.0 would store it. With join it
-// applies convert.JoinData.
-func (s *source10) message(encoded []byte, join bool) Message {
+// message10 returns an encoded message as a listener of AMQP 1.0 would store it. With join it
+// applies convert.JoinData. marksFirst is that of source10.
+func message10(encoded []byte, join, marksFirst bool) Message {
 	var parsed wire10.Message
 	err := wire10.SplitMessage(encoded, &parsed)
 	if err == nil && parsed.Body == nil {
@@ -176,11 +181,11 @@ func (s *source10) message(encoded []byte, join bool) Message {
 		v := parsed.Annotations.Lookup(annotation)
 		return max(v.Uint(), uint64(max(v.Int(), 0)))
 	}
-	if s.marksFirst && !first {
+	if marksFirst && !first {
 		failures = max(failures, number("x-delivery-count"))
 	}
 	return Message{Offset: number(streamOffset), Exchange: name("x-exchange"), RoutingKey: name("x-routing-key"), Properties: r.Properties, Envelope: r.Envelope,
-		Body: r.Body, Failures: uint32(failures), Redelivered: failures > 0 || s.marksFirst && parsed.Header.Kind() == wire10.List && !first}
+		Body: r.Body, Failures: uint32(failures), Redelivered: failures > 0 || marksFirst && parsed.Header.Kind() == wire10.List && !first}
 }
 
 func (s *source10) ended(error) { s.take(&s.conn.line) }
@@ -254,10 +259,14 @@ func (s *source10) accept(tags []uint64) {
 	if run != nil {
 		s.conn.send(s.id, run)
 	}
-	if s.wary && s.fresh && s.withheld > 0 {
-		s.wary, s.limit = false, s.limit+uint32(s.withheld)
+	s.wary = s.wary && !s.fresh
+	free := len(tags)
+	if s.prefetch > 0 && !s.wary {
+		free += s.withheld
+		s.withheld = min(free, s.prefetch-s.sizes.linkWindow(s.prefetch))
+		free -= s.withheld
 	}
-	s.grant(len(tags))
+	s.grant(free)
 }
 
 func (s *source10) Cancel(ctx context.Context) error {

@@ -19,7 +19,7 @@ func TestSourceTakesAnyMessage(t *testing.T) {
 		properties:             properties + "\x00\x53\x77\x40",
 		"no sections":          string(wire10.AppendData(nil, []byte("no sections"))),
 	} {
-		m := new(source10).message([]byte(in), true)
+		m := message10([]byte(in), true, false)
 		got := convert.AppendAMQP10(nil, &block.Record{Properties: m.Properties, Envelope: m.Envelope, Body: m.Body})
 		if !bytes.HasSuffix(got, []byte(want)) {
 			t.Errorf("%x: got %x, want it to end with %x", in, got, want)

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -43,7 +44,7 @@ func (c *careful) Source(ctx context.Context, s Subscription) (_ Source, err err
 
 	_, through := c.through.Load(s.Queue)
 	s.Wary, s.afterCrash = s.Wary && !through, before.crashed
-	w := &watched{conn: c, queue: s.Queue, detour: before.detour, began: time.Now()}
+	w := &watched{conn: c, queue: s.Queue, prefetch: int(cmp.Or(s.Prefetch, defaultCredit10)), detour: before.detour, began: time.Now()}
 	if w.detour {
 		w.Source, err = c.openDetour(ctx, s)
 	} else {
@@ -61,10 +62,12 @@ func (c *careful) Source(ctx context.Context, s Subscription) (_ Source, err err
 // watched is a Source that tells its job's Reporter of progress and setbacks.
 type watched struct {
 	Source
-	conn   *careful
-	queue  string
-	detour bool
-	began  time.Time
+	conn     *careful
+	queue    string
+	prefetch int
+	sizes    Gauge // Receive owns it
+	detour   bool
+	began    time.Time
 
 	received, acked atomic.Bool
 	failed          sync.Once
@@ -76,6 +79,10 @@ func (w *watched) Receive(ctx context.Context) ([]Message, error) {
 	case err == nil:
 		if first := !w.received.Swap(true); first && !batch[0].Redelivered {
 			w.conn.through.Store(w.queue, true)
+		}
+		w.sizes.Note(&batch[0])
+		if w.sizes.linkWindow(w.prefetch) < w.prefetch { // the next consumer must begin with a narrow window too
+			w.conn.through.Delete(w.queue)
 		}
 	case err != io.EOF && err != ErrAgain && ctx.Err() == nil:
 		w.fail(err)

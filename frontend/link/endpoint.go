@@ -85,7 +85,8 @@ type Subscription struct {
 	Arguments wire.Table
 	// Wary makes a source at another kind of broker take one message at a time, until it has
 	// acknowledged one that no consumer has returned. A failure that repeats then counts against the
-	// delivery limit of one message, and not of the whole window.
+	// delivery limit of one message, and not of the whole window. If that message is large, the source
+	// goes on with a window that fits its size.
 	Wary bool
 
 	// afterCrash extends that to the returned messages of a queue that does not count returns.
@@ -223,6 +224,9 @@ type DialOptions struct {
 	// Address10. So do its sources, unless their Subscription names a queue.
 	AMQP10    bool
 	Address10 string
+	// StreamPort, unless it is 0, makes a remote connection speak the stream protocol to that port of
+	// the URI's host. It then has only sources.
+	StreamPort int
 	// Authorities, if not nil, replace those of the system for a URI without cacertfile.
 	Authorities *x509.CertPool
 }

@@ -74,7 +74,7 @@ func (ch *channel) end(why error) {
 	if ch.err != nil {
 		return
 	}
-	if ch.probe != nil && Crashed(why) {
+	if ch.probe != nil && ch.probe.window == 1 && Crashed(why) {
 		why = fmt.Errorf("%w over AMQP 0-9-1: %w", ErrUnreadable, why)
 	}
 	ch.err = why
@@ -192,7 +192,7 @@ func (c *remoteConn) Source(ctx context.Context, s Subscription) (Source, error)
 	consume := &wire.BasicConsume{Queue: s.Queue, ConsumerTag: s.Tag, NoAck: s.NoAck, Exclusive: s.Exclusive, Arguments: s.Arguments}
 	setup := []wire.Method{window, consume}
 	if c.needsProbe(ctx, &s) {
-		ch.probe, consume.ConsumerTag = new(probe), probeTag
+		ch.probe, consume.ConsumerTag = &probe{tag: probeTag, window: 1}, probeTag
 		setup = []wire.Method{&wire.BasicQos{PrefetchCount: 1}, consume}
 	}
 	c.mu.Lock()
@@ -244,7 +244,7 @@ func (ch *channel) Cancel(ctx context.Context) error {
 	defer ch.conn.mu.Unlock()
 	tag := ch.subscription.Tag
 	if ch.probe != nil {
-		tag, ch.probe = probeTag, nil
+		tag, ch.probe = ch.probe.tag, nil
 	}
 	_, err := ch.call(ctx, &wire.BasicCancel{ConsumerTag: tag})
 	ch.cancelled = true

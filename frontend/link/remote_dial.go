@@ -9,6 +9,7 @@ import (
 	"math"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -40,7 +41,12 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 	timeout := time.Duration(u.number("connection_timeout", defaultTimeout)) * time.Millisecond
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errNoAnswer)
 	defer cancel()
-	socket, err := d.connect(ctx, u.Address)
+	address := u.Address
+	if o.StreamPort != 0 {
+		host, _, _ := net.SplitHostPort(address) // ParseURI has joined them
+		address = net.JoinHostPort(host, strconv.Itoa(o.StreamPort))
+	}
+	socket, err := d.connect(ctx, address)
 	if err != nil {
 		return nil, err
 	}
@@ -53,11 +59,15 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 		handshake(o DialOptions, user, password string) error
 		serve()
 	}
-	if o.AMQP10 {
+	joinsData := func() bool { return d.Broker != nil && d.Broker.Adopted(upgrade.JoinedData) }
+	switch {
+	case o.StreamPort != 0:
+		c = &streamConn{uri: u, socket: socket, stream: stream, tab: tab{budget: d.Budget()}, joinsData: joinsData,
+			sources: make(map[uint8]*streamSource)}
+	case o.AMQP10:
 		c = &conn10{line: line{uri: u, socket: socket, stream: stream, tab: tab{budget: d.Budget()}}, address: o.Address10,
-			joinsData: func() bool { return d.Broker != nil && d.Broker.Adopted(upgrade.JoinedData) },
-			sessions:  make(map[uint16]*session10), begun: make(map[uint16]*session10)}
-	} else {
+			joinsData: joinsData, sessions: make(map[uint16]*session10), begun: make(map[uint16]*session10)}
+	default:
 		c = &remoteConn{line: line{uri: u, socket: socket, stream: stream, tab: tab{budget: d.Budget()}}, frameMax: maxFrame,
 			channels: make(map[uint16]*channel), calling: make(chan struct{}, 1)}
 	}
