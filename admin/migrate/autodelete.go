@@ -28,7 +28,7 @@ func (s *situation) anchors() bool {
 // its consumer. Once that consumer is the last one, it takes the whole backlog to safety.
 func (t *transfer) staysAnchored(stop, ctx context.Context) bool {
 	for s := &t.last; stop.Err() == nil; tasks.Sleep(stop, roomPause) {
-		if t.free < t.prefetch || time.Since(s.at) > reviewPause {
+		if min(t.free, t.stride()) < t.prefetch || time.Since(s.at) > reviewPause {
 			if t.review(ctx) != nil {
 				return true // if the trouble is at RabbitMQ, the source fails too
 			}
@@ -36,7 +36,7 @@ func (t *transfer) staysAnchored(stop, ctx context.Context) bool {
 		if !s.move || s.from != there {
 			return false
 		}
-		if t.free >= t.prefetch || s.consumers[there] == 0 {
+		if t.free >= t.stride() || s.consumers[there] == 0 {
 			return true
 		}
 	}
@@ -111,7 +111,6 @@ func (c *conduit) attachFetcher(ctx context.Context, q *queueInfo, window int64)
 
 // Receive counts first, because an empty basic.get would pass for an application that wants messages.
 func (f *fetcher) Receive(wait context.Context) (batch []link.Message, _ error) {
-	const maxBytes = 16 << 20
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(wait), requestTimeout) // an interrupted call ends its channel
 	defer cancel()
 	for ; len(batch) == 0; f.pause = f.idle.Next() {
@@ -119,7 +118,7 @@ func (f *fetcher) Receive(wait context.Context) (batch []link.Message, _ error) 
 			return nil, context.Cause(wait)
 		}
 		now, err := f.ready(ctx)
-		for size, ok := 0, true; err == nil && ok && int64(len(batch)) < min(now.ready, f.window) && size < maxBytes && wait.Err() == nil; {
+		for size, ok := 0, true; err == nil && ok && int64(len(batch)) < min(now.ready, f.window) && size < link.WindowBytes && wait.Err() == nil; {
 			var m link.Message
 			if m, ok, err = f.Get(ctx); ok {
 				batch, size = append(batch, m), size+len(m.Body)

@@ -71,14 +71,20 @@ func (c *conduit) closeSink() {
 }
 
 // attach replaces the consumer, and so requeues what the former one has not acknowledged.
-func (c *conduit) attach(ctx context.Context, amqp10 bool, q *queueInfo, window int64, args wire.Table) (err error) {
+func (c *conduit) attach(ctx context.Context, amqp10 bool, q *queueInfo, window int64, args wire.Table) error {
 	c.detach()
 	in := c.lane(c.from)
 	in.amqp10 = amqp10
-	if c.source, err = c.consume(ctx, in, q, window, args); err == nil {
-		c.change(func(s *pairState) { s.attached[c.from], s.problems[c.worker] = true, nil })
+	source, err := c.consume(ctx, in, q, window, args)
+	if err == nil {
+		c.adopt(source)
 	}
 	return err
+}
+
+func (c *conduit) adopt(source link.Source) {
+	c.source = source
+	c.change(func(s *pairState) { s.attached[c.from], s.problems[c.worker] = true, nil })
 }
 
 func (c *conduit) detach() {
@@ -119,6 +125,7 @@ func (c *conduit) receive(ctx context.Context) ([]link.Message, error) {
 	if ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
 		return nil, nil
 	}
+	c.scales[c.from].weigh(batch)
 	return batch, err
 }
 

@@ -38,7 +38,9 @@ type lane struct {
 	amqp10 bool
 	node   string // of RabbitMQ; empty for any
 	queue  string // of the only pair that uses it, or empty; see readingLane
-	spill  int    // counts the connections of the lane that were full or busy
+	// streamPort is that of a connection of the stream protocol, and otherwise 0.
+	streamPort int
+	spill      int // counts the connections of the lane that were full or busy
 }
 
 // use separates traffic that could block other traffic. RabbitMQ stops reading a publishing
@@ -225,8 +227,8 @@ func (p *pool) dial(ctx context.Context, l lane) (link.Conn, error) {
 }
 
 func (s *Service) dial(ctx context.Context, sp *spec, l lane, uris []link.URI) (link.Conn, error) {
-	c, err := s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: l.vhost, AMQP10: l.amqp10, Author: meta.Author{Name: sp.ID, Administrator: true},
-		Authorities: sp.authorities(), Unthrottled: sp.Phase == aborting})
+	c, err := s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: l.vhost, AMQP10: l.amqp10, StreamPort: l.streamPort,
+		Author: meta.Author{Name: sp.ID, Administrator: true}, Authorities: sp.authorities(), Unthrottled: sp.Phase == aborting})
 	if err != nil || l.side == here {
 		return c, err
 	}

@@ -14,7 +14,7 @@ import (
 
 // RabbitMQ 4 ends a connection over which it cannot deliver a message: one with a UUID over 0-9-1, or
 // one with a decimal over AMQP 1.0. Nothing tells that in advance. After such a crash a pair begins
-// its rounds with the other protocol. If that crashes too, the window has messages of both kinds, and
+// its next round with the other protocol. If that crashes too, the window has messages of both kinds, and
 // the pair sorts it out one message at a time.
 
 const (
@@ -25,13 +25,19 @@ const (
 
 // approach is how a pair reads its queue at RabbitMQ.
 type approach struct {
-	first10  bool // a round begins over AMQP 1.0
-	needed10 bool // a message has needed that
-	crashes  int  // since the last round that has ended well
-	crash    error
-	crashed  time.Time
-	sorting  *sorting // nil while it reads windows
-	singles  int      // messages of a stream that are still to be read one at a time
+	avoided *bool // whether the last crash was over AMQP 1.0; nil after a round that has ended well
+	crashes int   // since the last round that has ended well
+	crash   error
+	crashed time.Time
+	sorting *sorting // nil while it reads windows
+}
+
+// begins10 reports whether the next round begins over AMQP 1.0.
+func (p *pair) begins10() bool {
+	if p.avoided != nil {
+		return !*p.avoided
+	}
+	return p.prefers10()
 }
 
 // sorting plans the readings of single messages. A quorum queue puts a returned message behind the
@@ -94,18 +100,28 @@ func (s *sorting) noteCrash() {
 	}
 }
 
+// takeSorted reports whether the message of the present turn moves.
+func (t *transfer) takeSorted(m *link.Message, whole bool) bool {
+	rereads := t.harmless(m)
+	if !whole && !rereads && t.sorting.now.number == 0 && t.provenMixed() {
+		t.r.lose(lostFields(t.name, t.amqp10))
+	}
+	return t.sorting.take(m, whole, rereads)
+}
+
 // take reports whether the message of the present turn moves, and completes it if so.
-func (s *sorting) take(m *link.Message, rereads bool) bool {
+func (s *sorting) take(m *link.Message, whole, rereads bool) bool {
 	s.crashes = 0
 	amqp10 := s.now.amqp10
-	i := findView(s.views, m)
+	i := findView(s.views, m, whole)
 	if i >= 0 && s.views[i].amqp10 != amqp10 {
-		s.views[i].complete(m)
+		if !whole {
+			s.views[i].complete(m)
+		}
 		s.views = slices.Delete(s.views, i, i+1)
 		return true
 	}
-	refusedByOther := s.now.number > 1
-	if whole, _ := inspect(m, amqp10); whole || refusedByOther || !rereads {
+	if refusedByOther := s.now.number > 1; whole || refusedByOther || !rereads {
 		return true
 	}
 	if cameRound := i >= 0 && s.views[i].failures < m.Failures; cameRound { // fewer were returned than expected
@@ -165,9 +181,9 @@ func (t *transfer) afterCrash(ctx context.Context, crash error) error {
 		t.sorting.noteCrash()
 		t.change(func(s *pairState) { s.wear.futile = min(s.wear.futile, 1) }) // each concerns another message
 	case t.crashes > 1 || second:
-		t.sorting = &sorting{rotates: t.origin.kind == meta.TypeQuorum, unknown: min(t.prefetch, returned.ready), most: s.wear.most + 1}
+		t.sorting = &sorting{rotates: t.origin.kind == meta.TypeQuorum, unknown: min(t.window, returned.ready), most: s.wear.most + 1}
 	default:
-		t.first10 = !t.amqp10
+		t.avoided = new(t.amqp10)
 	}
 	if t.crashes >= maxCrashes {
 		return t.crash

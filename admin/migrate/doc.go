@@ -28,10 +28,13 @@
 // Messages therefore cannot circle. Streams are copied in both directions, and a header keeps a
 // copy from being copied back (stream.go).
 //
-// A message from RabbitMQ 4 is read over both protocols, because each hides fields of the other
-// (reread.go, envelope.go). One that RabbitMQ fails to convert is read over its own (crash.go). Each
+// A message is read once, in windows that are bounded in bytes (window.go). RabbitMQ 4 hides some
+// fields from the other protocol, so a queue is read over that of its publishers (publishers.go), and
+// a message twice only if it is in doubt (reread.go). One that RabbitMQ fails to convert is read over
+// its own protocol (crash.go), and a stream over the stream protocol (stream_protocol.go). Each
 // return counts against a delivery limit there, so a transfer replaces worn messages with copies
-// (giveback.go), and stops before broken readings can cost a message (wear.go, meter.go). The two
+// (giveback.go), and stops before broken readings can cost a message (delivery_limit.go,
+// meter.go). The two
 // queues of an auto-delete pair go only together (autodelete.go, keeper.go). What cannot be carried
 // nevertheless is recorded, and makes a finish fail (losses.go).
 //

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -16,8 +17,8 @@ import (
 // encodedType is the type of a message whose body consists of the sections of AMQP 1.0.
 const encodedType = "amqp-1.0"
 
-// ofDelivery are the annotations that describe a delivery, and that each broker writes itself.
-var ofDelivery = []string{"x-exchange", "x-routing-key", headerFailures, headerReturns, streamOffset, "x-opt-deaths"}
+// annotationDeaths is the header x-death in AMQP 1.0.
+const annotationDeaths = "x-opt-deaths"
 
 func propertiesOf(encoded []byte) wire.Properties {
 	p, _ := wire.ParseProperties(encoded) // a broker has accepted them
@@ -56,14 +57,46 @@ func contains(v wire.Value, kind wire.Kind) bool {
 		slices.ContainsFunc(v.Table, func(f wire.Field) bool { return contains(f.Value, kind) })
 }
 
-// alike reports whether two readings agree in the identifiers and the plain headers that both have.
-func alike(first, second []byte) bool {
-	a, b := propertiesOf(first), propertiesOf(second)
-	agree := func(x, y string) bool { return x == "" || y == "" || strings.EqualFold(x, y) }
-	return agree(a.MessageID, b.MessageID) && agree(a.CorrelationID, b.CorrelationID) && !slices.ContainsFunc(a.Headers, func(f wire.Field) bool {
-		v, _ := b.Headers.Get(f.Name)
-		return !strings.HasPrefix(f.Name, "x-") && v.Kind == f.Value.Kind && (v.Str != f.Value.Str || v.IsInteger() && v.Int != f.Value.Int)
-	})
+// inspect reports whether one reading has shown all of a message. Over 0-9-1 it also reports whether
+// RabbitMQ can deliver the message over the other protocol.
+func inspect(m *link.Message, amqp10 bool) (whole, convertible bool) {
+	if !amqp10 {
+		return examine(m)
+	}
+	return only10(m), true
+}
+
+// only10 reports whether a message that was read over AMQP 1.0 has something that RabbitMQ makes of no
+// message from another protocol.
+func only10(m *link.Message) bool {
+	if !has10(m) {
+		return false
+	}
+	_, sections, _ := encode10(m)
+	var fields [wire10.PropertyCount]wire10.Value
+	for i, it := 0, sections.Properties.Items(); i < len(fields); i++ {
+		fields[i] = it.Next()
+	}
+	present := func(i int) bool { return fields[i].Kind() != wire10.Null }
+	foreignID := func(i int) bool { return fields[i].Kind() == wire10.Ulong || fields[i].Kind() == wire10.Binary }
+	// A request of MQTT 5 has these two, and no id.
+	request := foreignID(wire10.CorrelationID) || bytes.HasPrefix(fields[wire10.ReplyTo].Bytes(), []byte("/exchanges/"))
+	if request && (present(wire10.MessageID) || m.Exchange != "amq.topic") {
+		return true
+	}
+	if slices.ContainsFunc([]int{wire10.To, wire10.Subject, wire10.AbsoluteExpiryTime, wire10.GroupSequence, wire10.ReplyToGroupID}, present) {
+		return true
+	}
+	if foreignID(wire10.MessageID) || fields[wire10.CreationTime].Int()%1000 != 0 || sections.Footer.Kind() != wire10.Null {
+		return true
+	}
+	for it := sections.ApplicationProperties.Items(); it.Len() > 0; {
+		key, v := it.Next(), it.Next()
+		if bytes.HasPrefix(key.Bytes(), []byte("x-")) || v.Kind() == wire10.Symbol || (v.Kind() == wire10.Timestamp && v.Int()%1000 != 0) {
+			return true
+		}
+	}
+	return link.Needs10(m)
 }
 
 func recordOf(m *link.Message) *block.Record {
@@ -77,61 +110,58 @@ func encode10(m *link.Message) (encoded []byte, sections wire10.Message, ok bool
 	return encoded, sections, ok
 }
 
-// join gives a message that was read over AMQP 1.0 the properties that 0-9-1 has shown. It keeps the
-// envelope only if those do not imply it.
-func join(m *link.Message, properties []byte) {
-	whole, plain := *m, *m
-	plain.Properties, plain.Envelope = properties, nil
-	*m = plain
-	if only091, _ := examine(&plain); only091 || !has10(&whole) {
+// restore gives a message that was read in the encoding of AMQP 1.0 what RabbitMQ makes of its own
+// annotations for a consumer of 0-9-1.
+func restore(m *link.Message) {
+	dropAnnotations(m, headerFailures, headerReturns, annotationDeaths)
+	if !bytes.Contains(m.Properties, []byte(annotationDeaths)) && !bytes.Contains(m.Properties, []byte("x-basic-")) {
 		return
 	}
-	if !implies(&plain, &whole) {
-		dropAnnotations(&whole, ofDelivery...)
-		m.Envelope = whole.Envelope
-	}
+	_ = m.Edit(func(p *wire.Properties) { // convert has made the properties
+		if deaths, ok := p.Headers.Get(annotationDeaths); ok {
+			p.Headers = without(p.Headers, annotationDeaths).Set("x-death", asDeaths(deaths))
+		}
+		if restoreLegacy(p) {
+			m.Envelope = nil
+		}
+	})
 }
 
-// implies reports whether a consumer of AMQP 1.0 finds all fields of whole in plain, and no others
-// in the bare message. That must also hold at RabbitMQ, after the way back.
-func implies(plain, whole *link.Message) bool {
-	_, a, okA := encode10(plain)
-	_, b, okB := encode10(whole)
-	if !okA || !okB || a.Footer.Kind() != b.Footer.Kind() || (a.Data == nil) != (b.Data == nil) || !equal10(a.Properties, b.Properties) {
-		return false
-	}
-	// 0-9-1 shows a binary or long id as a header, which only brokerd turns into the id again.
-	for _, id := range []string{"x-message-id", "x-correlation-id"} {
-		if header(plain, id).Kind != 0 && b.Annotations.Lookup(id).Kind() == wire10.Null {
-			return false
+// asDeaths turns the value of annotationDeaths into that of the header x-death.
+func asDeaths(deaths wire.Value) wire.Value {
+	for i, death := range deaths.Array {
+		first, _ := death.Table.Get("first-time")
+		entry := without(death.Table, "first-time", "last-time", "ttl").Set("time", first)
+		if ttl, ok := death.Table.Get("ttl"); ok {
+			entry = entry.Set("original-expiration", wire.String(strconv.FormatInt(ttl.Int, 10)))
 		}
+		deaths.Array[i] = wire.TableValue(entry)
 	}
-	within := func(part, all wire10.Value, except ...string) bool {
-		for it := part.Items(); it.Len() > 0; {
-			key, v := string(it.Next().Bytes()), it.Next()
-			if !slices.Contains(except, key) && !equal10(v, all.Lookup(key)) {
-				return false
-			}
+	return deaths
+}
+
+// restoreLegacy moves the headers in which the streams of RabbitMQ 3 store properties of 0-9-1 back, and
+// reports whether there were any.
+func restoreLegacy(p *wire.Properties) bool {
+	before := len(p.Headers)
+	p.Headers = slices.DeleteFunc(p.Headers, func(f wire.Field) bool {
+		switch text := f.Value.Str[:min(len(f.Value.Str), block.MaxNameLen)]; f.Name {
+		case "x-basic-type":
+			p.Type = text
+		case "x-basic-app-id":
+			p.AppID = text
+		case "x-basic-expiration":
+			p.Expiration = text
+		case "x-basic-priority":
+			p.Priority = uint8(f.Value.Int)
+		case "x-basic-delivery-mode":
+			p.DeliveryMode = uint8(f.Value.Int)
+		default:
+			return false
 		}
 		return true
-	}
-	x, y := a.ApplicationProperties.Items(), b.ApplicationProperties.Items()
-	return x.Len() == y.Len() && within(b.ApplicationProperties, a.ApplicationProperties) && within(b.Annotations, a.Annotations, ofDelivery...)
-}
-
-// equal10 compares two values whatever their encodings. Null items at the end of a list do not count.
-func equal10(a, b wire10.Value) bool {
-	x, y := a.Items(), b.Items()
-	for x.Len() > 0 || y.Len() > 0 {
-		if !equal10(x.Next(), y.Next()) {
-			return false
-		}
-	}
-	list := func(v wire10.Value) bool { return v.Kind() == wire10.List || v.Kind() == wire10.Null }
-	descriptorA, _ := a.Described()
-	descriptorB, _ := b.Described()
-	return list(a) && list(b) || a.Kind() == b.Kind() && descriptorA.Kind() == descriptorB.Kind() && a.Bool() == b.Bool() &&
-		a.Uint() == b.Uint() && a.Int() == b.Int() && a.Float() == b.Float() && bytes.Equal(a.Bytes(), b.Bytes())
+	})
+	return len(p.Headers) < before
 }
 
 // rewrap replaces the envelope of a message from AMQP 1.0. It drops annotations, and sets reply-to
@@ -176,7 +206,11 @@ func rewrap(m *link.Message, drop []string, replyTo string) {
 	}
 }
 
-func dropAnnotations(m *link.Message, names ...string) { rewrap(m, names, "") }
+func dropAnnotations(m *link.Message, names ...string) {
+	if slices.ContainsFunc(names, func(name string) bool { return bytes.Contains(m.Envelope, []byte(name)) }) {
+		rewrap(m, names, "")
+	}
+}
 
 func redirect10(m *link.Message, queue string) { rewrap(m, nil, convert.QueueAddress(queue)) }
 

@@ -17,8 +17,22 @@ type losses struct {
 	changed bool // since the last call of unsaved
 }
 
-func lostFields(n name) string {
-	return text(fmt.Sprintf("messages from AMQP 1.0 in queue %s have arrived with only the fields that RabbitMQ shows over 0-9-1", n))
+// fieldsOf10 and fieldsOf091 are what RabbitMQ shows only over the protocol of a message.
+const (
+	fieldsOf10  = "subject, to, group sequence, absolute expiry, footer, and the types of ids and values"
+	fieldsOf091 = "cluster_id, and the tables and arrays in headers that do not begin with x-"
+)
+
+// lostFields is for a queue with both kinds of messages that was read over only one protocol.
+func lostFields(n name, over10 bool) string {
+	if over10 {
+		return text(fmt.Sprintf("messages from AMQP 0-9-1 in queue %s may have arrived without %s, because it was read over 1.0", n, fieldsOf091))
+	}
+	return text(fmt.Sprintf("messages from AMQP 1.0 in queue %s may have arrived without %s, because it was read over 0-9-1", n, fieldsOf10))
+}
+
+func lostBatches(n name) string {
+	return text(fmt.Sprintf("stream %s was read over AMQP, so any compressed batches in it were not copied", n))
 }
 
 func lostBacklog(n name) string {

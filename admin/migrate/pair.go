@@ -28,12 +28,14 @@ type pair struct {
 	largest       int64     // bytes of the largest body so far
 	heldAbove     int64     // with expiring: the ready count at which the held messages have expired
 	misses        int       // second readings in a row that have moved nothing
-	native        bool      // a message from AMQP 1.0 has been seen
 	pulled        time.Time // when the last transfer from RabbitMQ ended
 	sawExpiration bool      // in a message at RabbitMQ
 	ownLanes      []lane
 	approach
+	kinds
+	streamReading
 
+	scales   [2]scale    // each belongs to the goroutine that reads its side
 	conduits [2]*conduit // the last that each goroutine has opened under guard
 
 	mu    sync.Mutex
@@ -53,6 +55,8 @@ type pairState struct {
 	stopped  bool          // by a panic, for the rest of the run
 	withheld string        // why the messages stay at RabbitMQ, or ""; see hold.go
 	wear     wear
+
+	publishers publishers
 
 	// A stream has a goroutine for each side. Other pairs have one, at index 0.
 	working  [2]bool
@@ -106,7 +110,13 @@ func (s *pairState) own(at side) (n int64) {
 
 // retries asks both queues, because RabbitMQ reports the policies of a new queue late.
 func (s *pairState) retries() bool {
-	return s.complete() && (s.queues[there].retries() || s.queues[here].retries())
+	return s.complete() && !s.worked() && (s.queues[there].retries() || s.queues[here].retries())
+}
+
+// worked reports whether applications take messages from a complete pair. These then wait for a worker,
+// and not for their expiry.
+func (s *pairState) worked() bool {
+	return s.queues[there].worked || s.queues[here].worked || !s.polled[there].IsZero() || !s.polled[here].IsZero()
 }
 
 // course is a decision to move messages.
@@ -127,7 +137,7 @@ func (s *pairState) choose(sp *spec, consumers [2]int64) (c course, ok bool) {
 	}
 	wants := func(at side) bool {
 		// The applications still run on the way back, whereas a finish or an abort comes after their move.
-		polls := time.Since(s.polled[at]) < pollLease && !s.retries() && (!sp.ending() || sp.Back)
+		polls := time.Since(s.polled[at]) < pollLease && (!sp.ending() || sp.Back)
 		return consumers[at] != 0 || polls
 	}
 	switch old := sp.leaving(); {

@@ -55,3 +55,22 @@ func TestPanicStopsOnePair(t *testing.T) {
 		}
 	})
 }
+
+func TestFinishLeavesOnlyRetryQueuesToExpire(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		use    func(*pairState)
+		drains bool
+	}{
+		"no worker":            {func(*pairState) {}, false},
+		"a worker at RabbitMQ": {func(s *pairState) { s.queues[there].worked = true }, true},
+		"a worker here":        {func(s *pairState) { s.queues[here].worked = true }, true},
+		"a worker that polls":  {func(s *pairState) { s.polled[here] = time.Now() }, true},
+	} {
+		s := pairState{queues: [2]*queueInfo{{ttl: true, deadLetters: true}, {ttl: true, deadLetters: true}}}
+		c.use(&s)
+		if _, drains := s.choose(&spec{Phase: finishing}, [2]int64{}); drains != c.drains {
+			t.Errorf("with %s, a finish drains the queue: %t", name, drains)
+		}
+	}
+}

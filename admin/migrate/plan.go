@@ -398,13 +398,14 @@ func (p *plan) reviewQueues() {
 			note("exclusive and server-named queues are not imported; stand-ins serve their bindings and replies across both brokers")
 		case q.stream():
 			note("streams get new offsets and arrival times; stored offsets and publisher sequences do not carry over")
+			note("streams are read at RabbitMQ's stream port if it has one, so every node here must reach that")
 		case q.retries():
 			note("messages in retry queues expire at RabbitMQ; their TTL starts over only if a consumer here, or --restart-delays, asks for them")
 		case q.ttl:
 			note("the TTL of a moved message starts over")
 		}
 		if native10(p.spec.Version) && !q.private() && (q.AutoDelete && (q.consumers <= 0 || q.singleActive()) || !q.spares(0)) {
-			note("messages from AMQP 1.0 keep only what RabbitMQ shows over 0-9-1 in an auto-delete queue that has no consumer there or a single active one, and with a delivery limit below 2")
+			note("messages from AMQP 1.0 may keep only what RabbitMQ shows over 0-9-1 in an auto-delete queue that has no consumer there or a single active one, and with a delivery limit below 2")
 		}
 		p.Bytes += uint64(q.bytes)
 		mirrored := q.kind == meta.TypeClassic && p.mirroring[name{n.VHost, q.policy}]
@@ -424,6 +425,10 @@ func (p *plan) reviewQueues() {
 		}
 	}
 	p.noteAll(notes, 5)
+	if native10(p.spec.Version) {
+		p.note("each queue is read over the protocol of its connected publishers or its first message; a message of the other protocol "+
+			"can go unnoticed, and then arrives without %s (AMQP 1.0), or without %s (0-9-1)", fieldsOf10, fieldsOf091)
+	}
 	if len(p.convert) > 0 || p.spec.Quorum == quorumAll {
 		p.note("--quorum %s replicates the converted queues and writes each of their messages to disk; applications may still declare them as classic", p.spec.Quorum)
 		p.note("--quorum %s would also add a delivery limit of %d, end the policies for classic_queues, and apply those for quorum_queues: "+

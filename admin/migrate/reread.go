@@ -11,32 +11,88 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/tasks"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // RabbitMQ 4 converts a message for a consumer of the other protocol. Both conversions lose fields,
-// and neither reveals that it has happened. The migration therefore reads a message twice in a round:
-// over one protocol, and after requeuing it over the other. The message that moves has the properties
-// that 0-9-1 shows, and as its envelope what only AMQP 1.0 shows.
+// and neither reveals that it has happened. The migration reads a queue once, over the protocol of its
+// publishers. A message is whole if it has a field that no conversion yields, and otherwise plain.
+//
+// Only a plain message can be in doubt: the first of a queue, whose publisher may have left, and each
+// in a queue that has both kinds. If that cannot harm it, it is requeued and read over the other
+// protocol. It then moves as one of the readings has shown it, so it never gets another's fields.
 
-// rereadPause lets messages gather between two readings of a queue that has no backlog.
-const rereadPause = 20 * time.Millisecond
+const (
+	// rereadPause lets messages gather between two rounds in a queue that has no backlog.
+	rereadPause = 20 * time.Millisecond
+	// The sample is one of the first maxCandidates messages, behind at most maxReturned that a quorum
+	// queue has taken back from consumers.
+	maxCandidates, maxReturned = 4, 1000
+	// sampleTTL is the least TTL of a sample, in ms. Its second reading is no more than a slightly later start.
+	sampleTTL = 60_000
+	// After maxMisses second readings in a row that have moved nothing, a message moves as it is.
+	maxMisses = 4
+	// probation is how many messages must be whole before a queue counts as being of one kind; see readsSingly.
+	probation = 16
+)
 
 // native10 reports whether a release of RabbitMQ stores messages of AMQP 1.0 as they are.
 func native10(version string) bool { return version != "" && !strings.HasPrefix(version, "3.") }
 
-// maxKept bounds the bodies that a transfer keeps between two readings, in bytes.
-const maxKept = 16 << 20
+// kinds is what the messages of a queue at RabbitMQ have shown of their protocols.
+type kinds struct {
+	from10, from091 bool
+	needs091        bool // of the messages that RabbitMQ cannot convert, the last was from 0-9-1
+	plainSeen       bool // beside a sign of AMQP 1.0
+	sampled         bool
+	// The messages that have moved before the sample.
+	candidates, returned int
+	examined             int
+}
+
+// note takes in a message, and reports whether it is whole.
+func (k *kinds) note(m *link.Message, amqp10 bool) bool {
+	whole, convertible := inspect(m, amqp10)
+	switch {
+	case whole && amqp10:
+		k.from10 = true
+		k.needs091 = k.needs091 && !link.Needs10(m)
+	case whole:
+		k.from091 = true
+		k.needs091 = k.needs091 || !convertible
+	case !amqp10 && hasEncodedBody(m): // the only trace that a conversion to 0-9-1 leaves
+		k.from10 = true
+	}
+	k.sampled = k.sampled || whole
+	k.examined++
+	return whole
+}
+
+// expects10 reports whether there is a sign of messages from AMQP 1.0.
+func (p *pair) expects10() bool { return p.from10 || p.look().publishers.amqp10 }
+
+// prefers10 reports whether the queue should be read over AMQP 1.0.
+func (p *pair) prefers10() bool { return p.expects10() && !p.needs091 }
+
+// mixed reports whether a plain message may be from another protocol than that of the reading.
+func (t *transfer) mixed() bool {
+	if !t.amqp10 {
+		return t.expects10()
+	}
+	return t.provenMixed() || t.look().publishers.others
+}
+
+// provenMixed is mixed without the mere presence of other publishers in the vhost.
+func (t *transfer) provenMixed() bool {
+	return t.expects10() != t.amqp10 || (t.amqp10 && (t.from10 || t.from091))
+}
 
 // reading is the state of a transfer between the two readings.
 type reading struct {
 	views []view // of the first reading, in the order of the queue
-	// kept are messages that the second reading must not meet. They stay with the first source until
-	// those before them have moved.
-	kept      []link.Message
-	keptBytes int
-	cut       bool // the first reading has met such a message, and could not keep it
-	second    bool
+	// kept are the messages behind the first view that need no second reading. They stay with the
+	// first source until those before them have moved.
+	kept             []link.Message
+	second, sampling bool
 }
 
 // mayReread excludes an auto-delete queue that cannot be pinned: any consumer would doom one that has
@@ -48,7 +104,7 @@ func (p *pair) mayReread(s *situation) bool {
 
 // prepareRereading connects over AMQP 1.0 before any message is taken, so that a failure requeues none.
 func (t *transfer) prepareRereading(ctx context.Context) (err error) {
-	if !t.mayReread(&t.began) {
+	if !t.mayReread(&t.began) || !(t.origin.AutoDelete || t.seeksSample() || t.expects10()) {
 		return nil
 	}
 	in := t.lane(there)
@@ -69,47 +125,74 @@ func (t *transfer) prepareRereading(ctx context.Context) (err error) {
 	return nil
 }
 
-// expects10 reports whether there is a sign of messages from AMQP 1.0.
-func (p *pair) expects10() bool {
-	return p.native || slices.ContainsFunc(p.r.remote.Load().clients, func(c *adminv1.MigrationClient) bool {
-		return c.GetVhost() == p.VHost && strings.Contains(c.GetProtocol(), "AMQP 1")
-	})
-}
-
-// contested reports whether an application's consumer at RabbitMQ would take each message that the
-// first reading requeues, and see it as redelivered.
-func (s *situation) contested() bool { return s.consumers[there] > 0 && s.counts[there].ready == 0 }
-
-// leavesToRabbit reports whether consumers at RabbitMQ keep up with messages that need two readings.
-func (p *pair) leavesToRabbit(s *situation) bool {
-	return p.mayReread(s) && s.contested() && p.expects10()
-}
-
-// firstWindow is 1 if the second readings keep missing their messages, or if a failure may cost those.
-func (t *transfer) firstWindow() int64 {
-	w := t.look().wear
-	if t.misses > 1 || (t.metered() && w.critical(t.origin.deliveryLimit)) {
-		return 1
+// awaitSolitude waits until RabbitMQ no longer counts a former consumer of the migration, which would
+// pass for that of an application.
+func (t *transfer) awaitSolitude(ctx context.Context) {
+	if t.last.consumers[there] == 0 || len(t.surveyedOrigin().clients) > 0 || t.began.anchors() {
+		return
 	}
-	return t.prefetch
+	s := t.look()
+	t.awaitCount(ctx, func(now counts) bool { return now.consumers <= s.own(there) })
+	_ = t.review(ctx) // continues meets an error again
 }
 
-// rereads reports whether the messages that have just arrived should be read again.
-func (t *transfer) rereads(ctx context.Context) bool {
-	const maxMisses = 4
-	switch {
-	case len(t.views) > 0:
-		return true
-	case !t.mayReread(&t.began):
-		return false
-	case t.misses >= maxMisses:
-		t.r.log.Warn("a message cannot be read twice, and moves as one protocol shows it", "vhost", t.VHost, "queue", t.Name)
-		t.misses = 0
-		return false
-	case !t.cancelled && time.Since(t.last.at) > reviewPause:
+// alone reports whether no application takes messages at RabbitMQ. Only then is a requeued message
+// certain to come back, and seen as redelivered by nobody.
+func (t *transfer) alone() bool {
+	return t.last.consumers[there] == 0 && time.Since(t.last.polled[there]) > pollLease
+}
+
+// reviewConsumers brings alone up to date before it decides about a message. The message may just
+// have been returned by the last consumer.
+func (t *transfer) reviewConsumers(ctx context.Context) {
+	if time.Since(t.last.at) > reviewPause || (t.provenMixed() && !t.alone()) {
 		_ = t.review(ctx) // continues meets an error again
 	}
-	return t.amqp10 || !t.last.contested() || t.expects10()
+}
+
+// seeksSample reports whether one of the next messages should be read twice, to learn their protocol.
+func (t *transfer) seeksSample() bool {
+	q := t.origin
+	return !t.sampled && t.candidates < maxCandidates && t.returned < maxReturned &&
+		t.mayReread(&t.began) && q.affordsRereading(0) && (!q.ttl || q.ttlMillis >= sampleTTL)
+}
+
+// suitsAsSample reports whether a second reading harms neither m nor the applications' consumers. In
+// their presence it costs two returns, because it proves nothing about a plain message.
+func (t *transfer) suitsAsSample(m *link.Message) bool {
+	ttl, expires := expiration(m)
+	if t.reorders(m) || (expires && ttl < sampleTTL) {
+		return false
+	}
+	if t.alone() {
+		return t.origin.affordsRereading(m.Failures)
+	}
+	return t.last.counts[there].ready > 0 && t.origin.affordsRereading(m.Failures+1)
+}
+
+// reorders reports whether a single requeued message may land behind others that were returned.
+func (t *transfer) reorders(m *link.Message) bool {
+	return m.Redelivered && t.origin.kind == meta.TypeQuorum
+}
+
+// harmless reports whether a message of a mixed queue may be read again.
+func (t *transfer) harmless(m *link.Message) bool {
+	return t.mayReread(&t.began) && t.alone() && !t.origin.ttl && !expires(*m) && t.origin.affordsRereading(m.Failures)
+}
+
+// mayKeep reports whether the first source can requeue only some messages, for a second one beside it.
+func (t *transfer) mayKeep() bool {
+	requeuesToEnd := !t.amqp10 && t.origin.kind == meta.TypeQuorum && !t.origin.countsReturns()
+	return !t.origin.singleActive() && !requeuesToEnd
+}
+
+// readsSingly reports whether a second reading may be due that needs a window of one message.
+func (t *transfer) readsSingly() bool {
+	if !t.mayReread(&t.began) {
+		return false
+	}
+	both := (t.plainSeen || t.examined < probation) && t.mixed() && t.alone() && !t.origin.ttl
+	return t.seeksSample() || t.misses > 1 || (both && !t.mayKeep())
 }
 
 // sift returns the messages of a batch that move now. The others are requeued or kept.
@@ -117,59 +200,83 @@ func (t *transfer) sift(ctx context.Context, batch []link.Message) (ready []link
 	if t.from == here || !native10(t.r.spec.Version) {
 		return batch
 	}
-	// An encoded body is the only trace that a conversion to 0-9-1 leaves.
-	converted := func(m link.Message) bool { return !t.amqp10 && m.Envelope == nil && hasEncodedBody(&m) }
-	t.needed10 = t.needed10 || (t.amqp10 && t.crash != nil && slices.ContainsFunc(batch, func(m link.Message) bool { return link.Needs10(&m) }))
-	t.native = t.native || t.needed10 || slices.ContainsFunc(batch, converted)
-	switch {
-	case t.second:
-		return t.complete(batch)
-	case t.sorts():
-		for _, m := range batch {
-			if t.sorting.take(&m, t.mayReread(&t.began) && t.origin.affordsRereading(m.Failures)) {
+	// While the source is cancelled or has a second consumer, the count of consumers would mislead.
+	reviewed := t.cancelled || t.second
+	ready = make([]link.Message, 0, len(batch))
+	for _, m := range batch {
+		if t.amqp10 {
+			restore(&m)
+		}
+		whole := t.note(&m, t.amqp10)
+		if !whole && !reviewed {
+			reviewed = true
+			t.reviewConsumers(ctx)
+		}
+		switch {
+		case t.second:
+			ready = t.takeSecond(ready, m, whole)
+		case t.sorts():
+			if t.takeSorted(&m, whole) {
 				ready = append(ready, m)
 			}
+		case !whole && t.rereads(&m):
+			t.views = append(t.views, viewOf(&m, t.amqp10))
+		case len(t.views) > 0 && t.origin.affordsRereading(m.Failures): // a broken round would return it
+			t.kept = append(t.kept, m)
+		default:
+			ready, t.misses = append(ready, m), 0
 		}
-	case len(batch) > 0 && t.rereads(ctx):
-		ready = t.view(batch)
-	default:
-		ready = batch
-	}
-	for i := range ready {
-		stripCounts(&ready[i])
-	}
-	if slices.ContainsFunc(ready, converted) {
-		t.r.lose(lostFields(t.name))
 	}
 	return ready
 }
 
-// view removes the messages that wait for the second reading from a batch of the first.
-func (t *transfer) view(batch []link.Message) []link.Message {
-	return slices.DeleteFunc(batch, func(m link.Message) bool {
-		whole, convertible := inspect(&m, t.amqp10)
-		switch {
-		case !t.origin.affordsRereading(m.Failures), whole && len(t.views) == 0:
-			t.misses = 0
-			return false
-		case t.cut:
-		case convertible:
-			t.views = append(t.views, viewOf(&m, t.amqp10))
-		case t.mayKeep():
-			stripCounts(&m)
-			t.kept = append(t.kept, m)
-			t.keptBytes += len(m.Body)
-		default:
-			t.cut = true
-		}
+// rereads reports whether a plain message of the first reading needs a second one, and may get it.
+// Otherwise it names what the message may lose.
+func (t *transfer) rereads(m *link.Message) bool {
+	t.plainSeen = t.plainSeen || t.expects10()
+	switch {
+	case t.mixed() && t.harmless(m) && t.misses < maxMisses && (t.window == 1 || t.mayKeep()):
+		t.sampled = true
 		return true
-	})
+	case t.window == 1 && t.seeksSample() && t.suitsAsSample(m):
+		t.sampled, t.sampling = true, true
+		return true
+	case t.provenMixed():
+		t.r.lose(lostFields(t.name, t.amqp10))
+	}
+	if !t.sampled && t.reorders(m) {
+		t.returned++
+	} else if !t.sampled {
+		t.candidates++
+	}
+	return false
 }
 
-// mayKeep reports whether the first source can requeue only some messages, for a second one beside it.
-func (t *transfer) mayKeep() bool {
-	requeuesToEnd := !t.amqp10 && t.origin.kind == meta.TypeQuorum && !t.origin.countsReturns()
-	return t.keptBytes < maxKept && !t.origin.singleActive() && !requeuesToEnd
+// takeSecond appends a message of the second reading to ready, behind the kept ones that precede it.
+// A plain one without a view has overtaken the others, and waits for the next round if it can.
+func (t *transfer) takeSecond(ready []link.Message, m link.Message, whole bool) []link.Message {
+	i := findView(t.views, &m, whole)
+	if !whole && !t.alone() {
+		i = -1
+	}
+	if t.sampling && whole && t.candidates+t.returned > 0 { // earlier ones were probably of its kind
+		t.r.lose(lostFields(t.name, !t.amqp10))
+	}
+	switch {
+	case i >= 0:
+		ready = append(ready, t.takeKept(t.views[i].tag)...)
+		if !whole {
+			t.views[i].complete(&m)
+		}
+		t.views = slices.Delete(t.views, i, i+1)
+	case whole:
+	case t.origin.affordsRereading(m.Failures):
+		return ready
+	default:
+		t.r.lose(lostFields(t.name, t.amqp10))
+	}
+	t.misses = 0
+	return append(ready, m)
 }
 
 // takeKept returns the kept messages that the first reading has delivered before a tag.
@@ -182,28 +289,10 @@ func (t *transfer) takeKept(before uint64) (list []link.Message) {
 	return list
 }
 
-// complete joins the messages of the second reading with their views. One that has none has
-// overtaken the others, and waits for the next turn if it can.
-func (t *transfer) complete(batch []link.Message) (ready []link.Message) {
-	for _, m := range batch {
-		switch i := findView(t.views, &m); {
-		case i >= 0:
-			ready = append(ready, t.takeKept(t.views[i].tag)...)
-			t.views[i].complete(&m)
-			t.views = slices.Delete(t.views, i, i+1)
-		case t.amqp10 && link.Needs10(&m), !t.origin.affordsRereading(m.Failures):
-			stripCounts(&m)
-		default:
-			continue
-		}
-		ready, t.native, t.misses = append(ready, m), t.native || m.Envelope != nil, 0
-	}
-	return ready
-}
-
 // reread requeues the viewed messages of the first reading, and moves them in the second.
 func (t *transfer) reread(ctx context.Context) error {
 	n := int64(len(t.views))
+	few := n+int64(len(t.kept)) < t.window/2
 	t.misses++
 	t.second = true
 	if err := t.readAgain(ctx, n); err != nil {
@@ -218,14 +307,14 @@ func (t *transfer) reread(ctx context.Context) error {
 	if err := t.ackConfirmed(); err != nil {
 		return err
 	}
-	if len(t.views) == 0 && !t.cut {
+	if len(t.views) == 0 {
 		t.forgetReturns() // the end of the source counts those that it still has
 	}
 	t.reading = reading{}
 	if t.held == 0 {
 		t.detach()
 	}
-	if 2*n < t.prefetch {
+	if few {
 		tasks.Sleep(ctx, rereadPause)
 	}
 	return nil

@@ -46,7 +46,8 @@ type runner struct {
 	surveyed time.Time
 	failure  error // of the last survey
 	pairs    map[name]*pair
-	lanes    map[string][]int // the number of pairs on each lane from 1, by vhost
+	lanes    map[string][]int   // the number of pairs on each lane from 1, by vhost
+	senders  map[string]*sender // by connection
 	seen     seen
 	failures map[objectID]failure
 	orphans  map[name]bool // stand-ins whose original was missing
@@ -159,6 +160,7 @@ func (r *runner) survey(ctx context.Context, api *management) error {
 	r.surveys, r.surveyed = [2]*survey{there: remote, here: local}, begin
 	r.remote.Store(remote)
 	r.match()
+	r.surveyPublishers(ctx, api)
 	for _, p := range r.pairs {
 		r.reviewWear(p)
 	}

@@ -37,10 +37,10 @@ func (p *pair) wakeStream(ctx context.Context) {
 	for _, from := range sides {
 		if s.copies(from) && (from == old || used) {
 			p.spawn(ctx, from, func() (bool, error) {
-				if from == there && native10(sp.Version) {
+				if from == there {
 					return p.pullStream(ctx)
 				}
-				return false, p.copyStream(ctx, from)
+				return p.copyStream(ctx, from)
 			})
 		}
 	}
@@ -167,65 +167,65 @@ func offsetOf(m *link.Message, at side) int64 {
 	return header(m, streamOffset).Int
 }
 
-// copyStream appends the messages that were published at one side to the other, in order.
-func (p *pair) copyStream(stop context.Context, from side) error {
+// copyStream appends the messages that were published at one side to the other, in order. It reports
+// whether to call it again at once, for another window or protocol.
+func (p *pair) copyStream(stop context.Context, from side) (again bool, _ error) {
 	ctx, cancel := withGrace(stop, &p.moved[from])
 	defer cancel()
 	p.change(func(s *pairState) { s.caughtUp[from] = false })
 	s, start := p.look(), wire.String("first")
 	if from == there {
 		if err := p.seal(ctx); err != nil {
-			return err
+			return false, err
 		}
 	}
 	mark, err := p.bookmark(ctx, from, stream.OpQueryOffset, 0)
 	if err != nil || !s.complete() {
-		return err
+		return false, err
 	} else if mark.Found {
 		start = wire.Int64(int64(mark.Offset) + 1)
 	}
 	origins, err := p.origins(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 	c, err := p.open(ctx, from, s.queues)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer c.close()
 	// The copy starts over after trouble, which a stream's messages do not mind.
 	c.obsolete = func(context.Context) bool { return c.sink == nil }
-	window := int64(p.r.spec.Prefetch)
-	if from == there && p.singles > 0 {
-		window = 1
-	}
-	if err := c.attach(ctx, from == there && p.first10, s.queues[from], window, startAt(start)); err != nil {
-		return err
+	window, err := c.attachStream(ctx, s.queues[from], start)
+	if err != nil {
+		return false, err
 	}
 	if err := p.checkSeal(ctx, from); err != nil { // a later deletion cancels the consumer
-		return err
+		return false, err
 	}
 	for {
 		batch, err := c.receive(stop)
 		if stop.Err() != nil {
-			return nil
+			return false, nil
 		}
 		if now := p.look(); !now.copies(from) {
 			p.change(func(s *pairState) { s.caughtUp[from] = false })
-			return nil
+			return false, nil
 		}
 		p.change(func(s *pairState) { s.caughtUp[from] = err == nil && len(batch) == 0 })
-		if err == nil && len(batch) > 0 && from == there && native10(p.r.spec.Version) {
-			err = p.rereadStream(ctx, s.queues[there], batch)
-		}
-		if err == nil && len(batch) > 0 {
-			err = c.appendCopies(ctx, batch, origins)
-		}
-		if err == nil && len(batch) > 0 && from == there {
-			err = p.noteCopied(len(batch))
-		}
 		if err != nil {
-			return err
+			return false, err
+		} else if len(batch) == 0 {
+			continue
+		}
+		if from == there && !c.admitCopies(batch, window > 0 && !c.reads10()) {
+			return true, nil
+		}
+		if err := c.appendCopies(ctx, batch, origins); err != nil {
+			return false, err
+		}
+		if window > 0 && misfits(window, c.streamWindow(s.queues[from]), int64(p.r.spec.Prefetch)) {
+			return true, nil
 		}
 	}
 }
@@ -271,25 +271,38 @@ func (p *pair) checkCopied(ctx context.Context, from side, q *queueInfo, hasMess
 	if err != nil {
 		return err
 	}
+	last := wire.String("last")
+	if from == there {
+		if source, err := p.subscribe(ctx, q, last); err != nil {
+			return err
+		} else if source != nil {
+			return p.checkTail(ctx, source, from, mark, hasMessages)
+		}
+	}
 	in := p.lane(from)
-	err = p.checkTail(ctx, in, q, wire.String("last"), mark, hasMessages)
+	in.amqp10 = from == there && native10(p.r.spec.Version)
+	check := func(start wire.Value) error {
+		source, err := p.consume(ctx, in, q, int64(p.r.spec.Prefetch), startAt(start))
+		if err != nil {
+			return err
+		}
+		return p.checkTail(ctx, source, from, mark, hasMessages)
+	}
+	err = check(last)
 	// The last chunk may have messages that need different protocols, but the last message needs only one.
 	for _, in.amqp10 = range []bool{true, false} {
 		if link.Crashed(err) && from == there && native10(p.r.spec.Version) {
 			p.noteCrash(err)
-			err = p.checkTail(ctx, in, q, wire.Int64(int64(mark.Offset)), mark, hasMessages)
+			err = check(wire.Int64(int64(mark.Offset)))
 		}
 	}
 	return err
 }
 
-// checkTail returns an error if the stream has a message after start that lies beyond the bookmark.
-func (p *pair) checkTail(ctx context.Context, in lane, q *queueInfo, start wire.Value, mark stream.Response, hasMessages bool) (err error) {
-	c, from := &conduit{pair: p}, in.side
-	if c.source, err = p.consume(ctx, in, q, int64(p.r.spec.Prefetch), startAt(start)); err != nil {
-		return err
-	}
-	defer c.source.Close()
+// checkTail returns an error if source has a message that lies beyond the bookmark. It closes source.
+func (p *pair) checkTail(ctx context.Context, source link.Source, from side, mark stream.Response, hasMessages bool) error {
+	defer source.Close()
+	c := &conduit{pair: p, from: from, source: source}
 	for {
 		batch, err := c.receive(ctx)
 		if err := cmp.Or(err, ctx.Err()); err != nil {

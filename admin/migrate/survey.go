@@ -88,16 +88,19 @@ type queueInfo struct {
 	emptyGets         int64
 	clients           []string // the connections of the applications' consumers
 	exclusiveConsumer bool
+	worked            bool // a client has consumed a message
 
 	maxLength, maxBytes, deliveryLimit int64 // negative for none
 	throttled, grouped                 bool
 	ttl, deadLetters, expires          bool
+	ttlMillis                          int64
 }
 
 func (q *queueInfo) configure(s policy.Settings) {
 	q.maxLength, q.maxBytes, q.deliveryLimit = s.MaxLength, s.MaxBytes, s.DeliveryLimit
 	q.throttled, q.grouped = s.DeliveryRate != (queue.Rate{}), s.Groups != nil
 	q.ttl, q.deadLetters, q.expires = s.MessageTTL >= 0, s.DeadLetterExchange != nil, s.Expires >= 0
+	q.ttlMillis = s.MessageTTL
 }
 
 // private reports whether the other broker cannot have a queue of this name for the same consumer.
@@ -122,7 +125,7 @@ func (q *queueInfo) singleActive() bool {
 func (q *queueInfo) stream() bool { return q.kind == meta.TypeStream }
 
 // retries reports whether messages wait in q to be dead-lettered when they expire.
-func (q *queueInfo) retries() bool { return q.ttl && q.deadLetters }
+func (q *queueInfo) retries() bool { return q.ttl && q.deadLetters && !q.worked }
 
 // aliasStandIns establishes the rule of survey.queues.
 func aliasStandIns(queues map[name]*queueInfo) {
@@ -194,7 +197,9 @@ func (s *Service) queuesHere(ctx context.Context, sp *spec) (map[name]*queueInfo
 			q.ready, q.unacked = int64(row.GetMessagesReady()), int64(row.GetMessagesUnacknowledged())
 			q.messages = q.ready + q.unacked + int64(row.GetMessagesDelayed()+row.GetMessagesDlx())
 			q.bytes, q.weighed, q.consumers = int64(row.GetMessageBytesReady()), q.ready, int64(row.GetConsumers())
-			q.emptyGets = int64(row.GetMessages().GetGetEmpty())
+			counts := row.GetMessages()
+			q.emptyGets = int64(counts.GetGetEmpty())
+			q.worked = counts.GetAcknowledged()+counts.GetDeliveredAutoAck()+counts.GetGotAutoAck() > 0
 		}
 	}
 	aliasStandIns(queues)

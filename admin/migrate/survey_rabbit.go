@@ -156,7 +156,8 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 		Stats               maybe[map[string]int64] `json:"message_stats"`
 	}
 	if err := m.get(ctx, "queues?columns=vhost,name,type,durable,auto_delete,exclusive,arguments,messages,messages_ready,consumers,"+
-		"message_bytes_ready,policy,operator_policy,message_stats.get_empty", &sampled); err != nil {
+		"message_bytes_ready,policy,operator_policy,message_stats.get_empty,message_stats.ack,message_stats.deliver_no_ack,"+
+		"message_stats.get_no_ack", &sampled); err != nil {
 		return err
 	}
 	if err := m.get(ctx, liveQueues, &live); err != nil {
@@ -172,6 +173,7 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 			consumers: -1, emptyGets: row.Stats.value["get_empty"],
 			QueueDeclare: wire.QueueDeclare{Queue: row.Name, Durable: row.Durable, Exclusive: row.Exclusive.value,
 				AutoDelete: row.AutoDelete, Arguments: wire.Table(row.Arguments)}}
+		q.worked = row.Stats.value["ack"]+row.Stats.value["deliver_no_ack"]+row.Stats.value["get_no_ack"] > 0
 		if row.Consumers.known {
 			q.consumers = row.Consumers.value
 		}

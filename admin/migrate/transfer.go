@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -93,11 +94,11 @@ func (p *pair) room(s *situation) int64 {
 	if s.drain {
 		return n
 	}
-	return min(n, int64(windowsAhead*p.r.spec.Prefetch)-s.counts[to].ready)
+	return min(n, windowsAhead*p.width(s)-s.counts[to].ready)
 }
 
-// window returns the prefetch for a transfer. Half of the room lets it go on without a pause.
-func (p *pair) window(room int64) int64 { return max(1, min(int64(p.r.spec.Prefetch), room-room/2)) }
+// windowFor returns the prefetch for a transfer. Half of the room lets it go on without a pause.
+func (p *pair) windowFor(room int64) int64 { return max(1, min(int64(p.r.spec.Prefetch), room-room/2)) }
 
 // step makes one transfer if there is reason to, and reports whether to look again at once.
 func (p *pair) step(ctx context.Context) (again bool, err error) {
@@ -117,9 +118,7 @@ func (p *pair) step(ctx context.Context) (again bool, err error) {
 	case s.from == here && time.Since(p.pulled) < tick: // RabbitMQ may still have counted the migration's consumer
 		return tasks.Sleep(ctx, tick), nil
 	case s.anchors(): // RabbitMQ's last consumer may leave at any time
-	case p.leavesToRabbit(&s):
-		return false, nil
-	case capacity <= 0, !s.drain && s.counts[to].ready > int64(windowsAhead/2*p.r.spec.Prefetch):
+	case capacity <= 0, !s.drain && s.counts[to].ready > windowsAhead/2*p.width(&s):
 		return tasks.Sleep(ctx, roomPause), nil
 	case s.unasked:
 		defer p.r.drains.Add(-1)
@@ -140,6 +139,7 @@ type transfer struct {
 	origin         *queueInfo
 	began, last    situation
 	prefetch, free int64
+	window         int64    // of the first reading; at most prefetch
 	confirmed      []uint64 // tags that are not yet acknowledged
 	held           int      // messages that are left to expire at the source
 	cancelled      bool     // the source gets no further deliveries
@@ -159,8 +159,8 @@ func (p *pair) transfer(stop context.Context, s situation) (err error) {
 	ctx, cancel := withGrace(stop, &p.moved[s.from])
 	defer cancel()
 	t := &transfer{origin: s.queues[s.from], began: s, last: s, free: p.room(&s)}
-	if t.prefetch = p.window(t.free); s.anchors() {
-		t.prefetch = p.window(p.capacity(s.queues[here], s.counts[here])) // it keeps this window for good
+	if t.prefetch = p.windowFor(t.free); s.anchors() {
+		t.prefetch = p.windowFor(p.capacity(s.queues[here], s.counts[here])) // it keeps this window for good
 	}
 	if t.conduit, err = p.open(ctx, s.from, s.queues); err != nil {
 		return err
@@ -219,8 +219,7 @@ func (t *transfer) round(stop, ctx context.Context) (more bool, err error) {
 		err = t.reread(ctx)
 	}
 	if err == nil && t.from == there {
-		t.crashes = 0
-		t.first10 = t.first10 && t.needed10 // the crash may have been that of another pair
+		t.crashes, t.avoided = 0, nil
 	}
 	return more, err
 }
@@ -230,25 +229,36 @@ func (t *transfer) sorts() bool { return t.from == there && t.sorting != nil && 
 // flow starts a source. It forwards messages until there is a reason to stop, and then those that
 // are on their way.
 func (t *transfer) flow(stop, ctx context.Context) (err error) {
-	window := t.firstWindow()
+	if t.mayReread(&t.began) && t.expects10() {
+		t.awaitSolitude(ctx)
+	}
+	t.amqp10 = t.from == there && !t.began.fetches() && t.begins10()
+	t.window = t.wantedWindow()
 	if t.began.fetches() {
-		t.cancelled = true
+		t.cancelled, t.window = true, t.prefetch
 		err = t.attachFetcher(ctx, t.origin, t.prefetch)
 	} else {
-		err = t.read(ctx, t.from == there && t.first10, window)
+		err = t.read(ctx, t.amqp10, t.window)
 	}
 	for err == nil {
 		var n int
 		if n, err = t.forward(stop, ctx); err != nil {
 			break
 		}
-		doubtful := t.misses > 1 || (t.amqp10 && !t.needed10)
-		if len(t.views) > 0 || (doubtful && n > 0) || window < t.firstWindow() || !t.continues(stop, ctx, n) {
+		if len(t.views) > 0 || t.outdated() || !t.continues(stop, ctx, n) {
 			return t.finish(ctx)
 		}
 		err = t.ackConfirmed()
 	}
 	return err
+}
+
+// outdated reports whether the consumer should give way to one with another window or protocol.
+func (t *transfer) outdated() bool {
+	if t.began.fetches() || t.fixed() {
+		return false
+	}
+	return misfits(t.window, t.wantedWindow(), t.prefetch) || (t.from == there && t.amqp10 != t.prefers10())
 }
 
 func (t *transfer) ackConfirmed() error {
@@ -299,11 +309,17 @@ func (t *transfer) forward(wait, ctx context.Context) (received int, err error) 
 	}
 	received = len(batch)
 	t.received += received
-	if t.began.unasked && !t.r.spec.RestartDelays && (t.origin.deadLetters || t.destination.deadLetters) && !t.origin.AutoDelete {
+	if t.leavesToExpire() {
 		batch = slices.DeleteFunc(batch, func(m link.Message) bool { return expires(m) && t.origin.spares(m.Failures) })
 		t.held += received - len(batch)
 	}
 	return received, t.place(ctx, t.sift(ctx, batch))
+}
+
+// leavesToExpire reports whether messages with an expiration wait for it, as in a retry queue.
+func (t *transfer) leavesToExpire() bool {
+	deadLetters := t.origin.deadLetters || t.destination.deadLetters
+	return t.began.unasked && deadLetters && !t.began.worked() && !t.r.spec.RestartDelays && !t.origin.AutoDelete
 }
 
 // place sends messages to the destination, and notes the confirmed ones.
@@ -356,20 +372,20 @@ func (t *transfer) continues(stop, ctx context.Context, received int) bool {
 		return t.staysAnchored(stop, ctx)
 	}
 	s := &t.last
-	if t.destination.limited() || s.unasked || t.free < t.prefetch || time.Since(s.at) > reviewPause {
+	if t.destination.limited() || s.unasked || min(t.free, t.stride()) < t.prefetch || time.Since(s.at) > reviewPause {
 		if err := t.review(ctx); err != nil {
 			return false // the next step meets the error again, and reports it
 		}
 	}
 	switch {
-	case !s.move, s.fetches() != t.began.fetches(), t.leavesToRabbit(s):
+	case !s.move, s.fetches() != t.began.fetches():
 		return false
 	case t.held > 0, s.unasked && s.counts[t.from].ready == 0, received == 0 && !s.waits(s.course):
 		return false
 	case t.destination.exclusiveConsumer: // once it has moved, it is refused while this one is attached
 		return false
 	}
-	return s.course == t.began.course && t.free >= t.prefetch && t.window(t.free) <= windowsAhead*t.prefetch
+	return s.course == t.began.course && t.free >= t.prefetch && t.windowFor(t.free) <= windowsAhead*t.prefetch
 }
 
 // review brings t.last up to date. After an error it is unchanged.
@@ -385,8 +401,18 @@ func (t *transfer) review(ctx context.Context) error {
 }
 
 func expires(m link.Message) bool {
+	_, ok := expiration(&m)
+	return ok
+}
+
+// expiration returns the TTL of a message in ms, if it has one.
+func expiration(m *link.Message) (ms int64, ok bool) {
 	var view wire.PropertyView
-	return wire.ScanProperties(m.Properties, &view) == nil && view.Has(wire.FlagExpiration)
+	if wire.ScanProperties(m.Properties, &view) != nil || !view.Has(wire.FlagExpiration) {
+		return 0, false
+	}
+	ms, _ = strconv.ParseInt(string(view.Expiration), 10, 64) // a broker has accepted it
+	return ms, true
 }
 
 // withGrace returns a context that ends a while after stop, so that messages in flight are

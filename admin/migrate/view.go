@@ -3,16 +3,18 @@ package migrate
 import (
 	"hash/maphash"
 	"slices"
+	"strings"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
-// view is a message as one protocol shows it. It keeps no body.
+// view is the first reading of a message that may have more than it has shown. It keeps no body.
 type view struct {
-	fingerprint, tag     uint64
-	failures             uint32
-	amqp10               bool
-	properties, envelope []byte
+	fingerprint, tag uint64
+	failures         uint32
+	amqp10           bool
+	properties       []byte
 }
 
 var fingerprintSeed = maphash.MakeSeed()
@@ -23,37 +25,60 @@ func fingerprint(m *link.Message) uint64 {
 }
 
 func viewOf(m *link.Message, amqp10 bool) view {
-	return view{fingerprint(m), m.Tag, m.Failures, amqp10, slices.Clone(m.Properties), slices.Clone(m.Envelope)}
+	return view{fingerprint(m), m.Tag, m.Failures, amqp10, slices.Clone(m.Properties)}
 }
 
-// findView returns the index of the first view that may be of m, or -1.
-func findView(views []view, m *link.Message) int {
+// findView returns the index of the first view of m, or -1. A whole message takes nothing from its
+// view, so it need not agree with it in every field.
+func findView(views []view, m *link.Message, whole bool) int {
 	if !m.Redelivered {
 		return -1
 	}
 	sum := fingerprint(m)
-	return slices.IndexFunc(views, func(v view) bool { return v.fingerprint == sum && alike(v.properties, m.Properties) })
+	return slices.IndexFunc(views, func(v view) bool { return v.fingerprint == sum && (whole || alike(v.properties, m.Properties)) })
 }
 
-// complete adds the view to the same message as the other protocol shows it.
+// complete gives m the form that 0-9-1 shows, after neither protocol has shown more than the other.
+// That changes no field's value, because findView has compared them all.
 func (v *view) complete(m *link.Message) {
-	properties := v.properties
-	if v.amqp10 {
-		properties = m.Properties
-		m.Properties, m.Envelope = v.properties, v.envelope
+	if !v.amqp10 {
+		m.Properties, m.Envelope = v.properties, nil
 	}
-	join(m, properties)
 }
 
-// inspect reports whether one reading has shown all of a message, and whether RabbitMQ can deliver
-// it over the other protocol.
-func inspect(m *link.Message, amqp10 bool) (whole, convertible bool) {
-	if !amqp10 {
-		return examine(m)
+// alike reports whether two readings agree in all properties and headers.
+func alike(first, second []byte) bool {
+	plain := func(encoded []byte) ([]byte, wire.Table) {
+		p := propertiesOf(encoded)
+		headers := slices.DeleteFunc(p.Headers, func(f wire.Field) bool { return ofOneReading(f.Name) })
+		p.Flags, p.Headers, p.DeliveryMode = 0, nil, max(p.DeliveryMode, 1) // AMQP 1.0 has no absent mode
+		return p.Append(nil), headers
 	}
-	whole = link.Needs10(m)
-	return whole, !whole
+	a, headersA := plain(first)
+	b, headersB := plain(second)
+	return slices.Equal(a, b) && sameValue(wire.TableValue(headersA), wire.TableValue(headersB))
 }
 
-// stripCounts removes RabbitMQ's counts from a message that moves as AMQP 1.0 has shown it.
-func stripCounts(m *link.Message) { dropAnnotations(m, headerFailures, headerReturns) }
+// ofOneReading reports whether RabbitMQ changes a header between two readings, or shows it over only one
+// protocol. No publisher of AMQP sets these.
+func ofOneReading(header string) bool {
+	switch header {
+	case headerFailures, headerReturns, "timestamp_in_ms", "x-opt-rabbitmq-received-time":
+		return true
+	}
+	return strings.HasPrefix(header, "x-mqtt-")
+}
+
+// sameValue ignores the order of fields, and that RabbitMQ turns strings into binaries and back.
+func sameValue(a, b wire.Value) bool {
+	text := func(v wire.Value) bool { return v.Kind == wire.KindString || v.Kind == wire.KindBinary }
+	if a.Kind != b.Kind && !(text(a) && text(b)) {
+		return false
+	}
+	missing := func(f wire.Field) bool {
+		other, ok := b.Table.Get(f.Name)
+		return !ok || !sameValue(f.Value, other)
+	}
+	return a.Int == b.Int && a.Float == b.Float && a.Str == b.Str && slices.EqualFunc(a.Array, b.Array, sameValue) &&
+		len(a.Table) == len(b.Table) && !slices.ContainsFunc(a.Table, missing)
+}

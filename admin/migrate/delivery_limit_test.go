@@ -84,7 +84,7 @@ func TestSortingReturnsEachMessageOnce(t *testing.T) {
 			fatal, special := crashes[m.Tag]
 			if special && fatal == s.now.amqp10 {
 				s.noteCrash()
-			} else if s.take(&m, !special) {
+			} else if s.take(&m, special, true) {
 				continue
 			}
 			m.Failures++
