@@ -3,14 +3,21 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testrabbit"
@@ -283,4 +290,200 @@ func (r *randomSets) compare(all map[migratedObject]map[string]any, named map[mi
 		}
 	}
 	r.t.Logf("%d objects: %d equal by the import, %d equal by an added policy, %d named", len(all), equal, kept, differing)
+}
+
+// trafficQueue is a queue of TestMigrationOfRandomTraffic. Its jobs have equal bodies and no IDs.
+type trafficQueue struct {
+	name       string
+	args       amqp.Table
+	expiration string // of each job
+	large      bool   // some jobs are
+	polls      bool   // its workers use basic.get
+	// stays and moves say whether it has a worker at RabbitMQ and at brokerd.
+	stays, moves bool
+	held         int // jobs that brokerd has before the start
+}
+
+// randomJobs records the jobs of all queues.
+type randomJobs struct {
+	*migration
+	random *rand.Rand
+
+	mu   sync.Mutex
+	sent map[string]amqp.Publishing
+	done map[string]int
+}
+
+// TestMigrationOfRandomTraffic checks that each job is done or dead-lettered exactly once, with its own
+// properties.
+func TestMigrationOfRandomTraffic(t *testing.T) {
+	t.Logf("seed %d (repeat with -args -seed %d)", *seed, *seed)
+	eachRabbit(t, testrabbit.Options{Version: testrabbit.V4}, func(m *migration) {
+		tr := &randomJobs{migration: m, random: rand.New(rand.NewPCG(*seed, 1)), sent: map[string]amqp.Publishing{}, done: map[string]int{}}
+		old, moved, queues := m.there(), m.here(), tr.drawQueues(size(12, 30))
+		old.declare("expired", nil)
+		moved.declare("expired", nil)
+		for _, q := range queues {
+			old.declare(q.name, q.args)
+			tr.send(old, q, 100)
+			if q.held > 0 {
+				moved.declare(q.name, q.args)
+				tr.send(moved, q, q.held)
+			}
+		}
+		m.run("migrate", "start", "--from", m.from, "--prefetch", fmt.Sprint(1<<(2+tr.random.IntN(7))))
+		stopOld := tr.startWorkers(m.there, slices.DeleteFunc(slices.Clone(queues), func(q trafficQueue) bool { return !q.stays }))
+		stopNew := tr.startWorkers(m.here, slices.DeleteFunc(slices.Clone(queues), func(q trafficQueue) bool { return !q.moves }))
+		for range 5 * len(queues) {
+			at := []*migrationClient{old, old, moved}[tr.random.IntN(3)]
+			tr.send(at, queues[tr.random.IntN(len(queues))], 20)
+		}
+		tr.await(func(job string) bool {
+			return slices.ContainsFunc(queues, func(q trafficQueue) bool {
+				return (q.stays || q.moves) && !q.expires() && strings.HasPrefix(job, q.name+" ")
+			})
+		})
+		stopOld()
+		old.close()
+		m.run("migrate", "finish", "--wait", "2m")
+		stopNew()
+		stop := tr.startWorkers(m.here, append(queues, trafficQueue{name: "expired"}))
+		tr.await(func(string) bool { return true })
+		m.until("all queues are empty", func() bool {
+			return strings.Trim(m.run("queues", "list", "--columns", "messages", "--no-headers"), "0 \n") == ""
+		})
+		stop()
+		for job, times := range tr.done {
+			if times != 1 {
+				m.t.Errorf("job %s was done %d times", job, times)
+			}
+		}
+		m.t.Logf("%d jobs, %d moved, %d returned", len(tr.sent), m.status().Moved, m.status().Returned)
+	})
+}
+
+func (q trafficQueue) expires() bool { return q.expiration != "" || q.args["x-message-ttl"] != nil }
+
+// drawQueues gives each trait to the same share of the queues with every seed.
+func (tr *randomJobs) drawQueues(n int) []trafficQueue {
+	queues := make([]trafficQueue, n)
+	for i := range queues {
+		queues[i] = trafficQueue{name: fmt.Sprint("q", i), args: amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "expired"}}
+	}
+	give := func(count int, trait func(*trafficQueue)) {
+		for _, i := range tr.random.Perm(n)[:count] {
+			trait(&queues[i])
+		}
+	}
+	give(n/2, func(q *trafficQueue) { q.args["x-queue-type"] = "quorum" })
+	give(n/4, func(q *trafficQueue) { q.args["x-message-ttl"] = 20 + tr.random.IntN(3000) })
+	give(n/6, func(q *trafficQueue) { q.expiration = fmt.Sprint(20 + tr.random.IntN(3000)) })
+	give(n/6, func(q *trafficQueue) { q.large = true })
+	give(n/3, func(q *trafficQueue) { q.polls = true })
+	give(n/2, func(q *trafficQueue) { q.stays = true })
+	give(3*n/4, func(q *trafficQueue) { q.moves = true })
+	give(n/3, func(q *trafficQueue) { q.held = 1 + tr.random.IntN(100) })
+	return queues
+}
+
+var largeBody = make([]byte, 3<<20)
+
+// send publishes jobs that differ only in a header and in the properties that follow from it.
+func (tr *randomJobs) send(c *migrationClient, q trafficQueue, n int) {
+	var confirms []*amqp.DeferredConfirmation
+	for range n {
+		tr.mu.Lock()
+		job := fmt.Sprint(q.name, " ", len(tr.sent))
+		p := amqp.Publishing{Body: []byte("same"), DeliveryMode: amqp.Persistent, Expiration: q.expiration, ReplyTo: job, Headers: amqp.Table{"x-job": job}}
+		if q.large && tr.random.IntN(40) == 0 {
+			p.Body = largeBody
+		}
+		if tr.random.IntN(10) == 0 {
+			p.Headers["nested"] = amqp.Table{"job": job}
+		}
+		tr.sent[job] = p
+		tr.mu.Unlock()
+		confirm, err := c.PublishWithDeferredConfirm("", q.name, false, false, p)
+		c.ok(err)
+		confirms = append(confirms, confirm)
+	}
+	if slices.ContainsFunc(confirms, func(d *amqp.DeferredConfirmation) bool { return !d.Wait() }) {
+		tr.t.Fatalf("a job for %s was refused", q.name)
+	}
+}
+
+// startWorkers gives each queue a worker. stop lets them finish the jobs that they have.
+func (tr *randomJobs) startWorkers(connect func() *migrationClient, queues []trafficQueue) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var workers sync.WaitGroup
+	for _, q := range queues {
+		c := connect()
+		c.ok(c.Qos(5, 0, false))
+		workers.Go(func() {
+			defer c.close()
+			defer c.Close() // waits until the broker has the acknowledgements
+			if err := tr.work(ctx, c, q); err != nil {
+				tr.t.Errorf("the worker of %s: %v", q.name, err)
+			}
+		})
+	}
+	stop = func() { cancel(); workers.Wait() }
+	tr.t.Cleanup(stop)
+	return stop
+}
+
+func (tr *randomJobs) work(ctx context.Context, c *migrationClient, q trafficQueue) error {
+	if !q.polls {
+		deliveries, err := c.Consume(q.name, "worker", false, false, false, false, nil)
+		if err != nil {
+			return err
+		}
+		defer context.AfterFunc(ctx, func() { _ = c.Cancel("worker", false) })() // an error also closes deliveries
+		for d := range deliveries {
+			tr.do(d)
+		}
+		return nil
+	}
+	for ctx.Err() == nil {
+		d, ok, err := c.Get(q.name, false)
+		if err != nil {
+			return err
+		} else if ok {
+			tr.do(d)
+		} else {
+			tasks.Sleep(ctx, 100*time.Millisecond) // sets the rate of the polls
+		}
+	}
+	return nil
+}
+
+func (tr *randomJobs) do(d amqp.Delivery) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	job, _ := d.Headers["x-job"].(string)
+	want := tr.sent[job]
+	if d.ReplyTo != job || len(d.Body) != len(want.Body) || !reflect.DeepEqual(d.Headers["nested"], want.Headers["nested"]) {
+		tr.t.Errorf("job %s has %d bytes, reply_to %q and the headers %v", job, len(d.Body), d.ReplyTo, d.Headers)
+	}
+	tr.done[job]++
+	if err := d.Ack(false); err != nil {
+		tr.t.Errorf("job %s: %v", job, err)
+	}
+}
+
+// await waits until the wanted jobs are done.
+func (tr *randomJobs) await(wanted func(job string) bool) {
+	tr.t.Helper()
+	var missing []string
+	defer func() {
+		if len(missing) > 0 {
+			tr.t.Logf("%d jobs are missing, such as %q", len(missing), missing[:min(len(missing), 10)])
+		}
+	}()
+	tr.until("the jobs are done", func() bool {
+		tr.mu.Lock()
+		defer tr.mu.Unlock()
+		missing = slices.DeleteFunc(slices.Sorted(maps.Keys(tr.sent)), func(job string) bool { return tr.done[job] > 0 || !wanted(job) })
+		return len(missing) == 0
+	})
 }
