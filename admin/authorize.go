@@ -169,7 +169,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		return err
 	}
 	pool := s.poolOf(info.FullMethod)
-	slot := pool.TryTake(c.owner(info.FullMethod))
+	slot := pool.TakeSoon(ss.Context(), c.owner(info.FullMethod))
 	if slot == nil {
 		return status.Errorf(codes.ResourceExhausted, "%d streams are open already, and the share of %s is used up: end one first",
 			pool.Used(), c.title())

@@ -24,6 +24,7 @@ import (
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/handshake"
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/internal/syserr"
 )
@@ -189,6 +190,7 @@ func (s *Server) handler() nethttp.Handler {
 	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		if s.limit.crowded() { // clients that are never idle take turns
 			w.Header().Set("Connection", "close")
+			r = r.WithContext(slots.Hurry(r.Context()))
 		}
 		if r.ContentLength != 0 { // the server waits also for a body that no handler reads
 			// The API sets its own deadline.

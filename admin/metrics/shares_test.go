@@ -11,7 +11,7 @@ import (
 type slowScraper struct{ http.ResponseWriter }
 
 func (s slowScraper) Write(b []byte) (int, error) {
-	time.Sleep(time.Second)
+	time.Sleep(time.Minute)
 	return s.ResponseWriter.Write(b)
 }
 

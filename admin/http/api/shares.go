@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"math"
 	nethttp "net/http"
 	"sync"
 	"time"
@@ -25,7 +27,7 @@ const (
 const (
 	// userCalls is the number of worker slots; further requests wait.
 	userCalls = maxCalls / 4
-	// userRequests includes waiting and sending requests; further ones are refused.
+	// userRequests includes waiting and sending requests; further ones are refused after slots.Patience.
 	userRequests = 100
 	// userRate is in requests per second. After userBurst, faster requests wait.
 	userRate  = 1000
@@ -38,11 +40,12 @@ var errTooMany = &problem{nethttp.StatusTooManyRequests, "too_many_requests", "s
 type shares struct {
 	strict func() bool // upgrade.HTTPShares is adopted
 
-	logins    slots.Pool // in progress, by address
-	laxLogins slots.Pool // replaces logins unless strict
-	requests  slots.Pool // from the login until the response is sent
-	calls     slots.Pool // worker slots
-	answers   slots.Pool // bytes; see maxAnswers
+	logins      slots.Pool // in progress, by address
+	laxLogins   slots.Pool // replaces logins unless strict
+	requests    slots.Pool // from the login until the response is sent
+	laxRequests slots.Pool // replaces requests unless strict
+	calls       slots.Pool // worker slots
+	answers     slots.Pool // bytes; see maxAnswers
 
 	mu    sync.Mutex
 	users map[string]*share // with current or recent requests
@@ -56,13 +59,14 @@ func newShares(connections int, strict func() bool) *shares {
 	rest := connections - 2*reserve
 	requests := min(rest*9/10, maxRequests)
 	return &shares{
-		strict:    strict,
-		logins:    slots.Pool{Size: min(rest-requests, maxLogins)},
-		laxLogins: slots.Pool{Size: maxLogins},
-		requests:  slots.Pool{Size: requests, Reserve: reserve},
-		calls:     slots.Pool{Size: maxCalls, Reserve: userCalls, Most: userCalls},
-		answers:   slots.Pool{Size: maxAnswers, Reserve: maxAnswers / 4},
-		users:     make(map[string]*share),
+		strict:      strict,
+		logins:      slots.Pool{Size: min(rest-requests, maxLogins)},
+		laxLogins:   slots.Pool{Size: maxLogins},
+		requests:    slots.Pool{Size: requests, Reserve: reserve, Most: userRequests},
+		laxRequests: slots.Pool{Size: math.MaxInt, Most: userRequests},
+		calls:       slots.Pool{Size: maxCalls, Reserve: userCalls, Most: userCalls},
+		answers:     slots.Pool{Size: maxAnswers, Reserve: maxAnswers / 4},
+		users:       make(map[string]*share),
 	}
 }
 
@@ -94,15 +98,15 @@ type share struct {
 // enter admits a request of a user, and waits for its turn at userRate. Call leave after the
 // response is sent. The error is errTooMany or that of ctx.
 func (s *shares) enter(ctx context.Context, user slots.Owner) (leave func(), err error) {
-	place := s.requests.TryTake(user)
-	if place == nil && s.strict() {
-		return nil, errTooMany
+	pool := &s.requests
+	if !s.strict() {
+		pool = &s.laxRequests
+	}
+	place := pool.TakeSoon(ctx, user)
+	if place == nil {
+		return nil, cmp.Or(ctx.Err(), error(errTooMany))
 	}
 	u, wait := s.count(user.Name)
-	if u == nil {
-		place.Release()
-		return nil, errTooMany
-	}
 	leave = func() {
 		s.leave(u)
 		place.Release()
@@ -114,7 +118,7 @@ func (s *shares) enter(ctx context.Context, user slots.Owner) (leave func(), err
 	return leave, nil
 }
 
-// count adds a request to a user's usage. It returns nil beyond userRequests.
+// count adds a request to a user's usage.
 func (s *shares) count(user string) (u *share, wait time.Duration) {
 	now := time.Now()
 	s.mu.Lock()
@@ -123,9 +127,6 @@ func (s *shares) count(user string) (u *share, wait time.Duration) {
 	if u == nil {
 		u = new(share)
 		s.users[user] = u
-	}
-	if u.requests >= userRequests {
-		return nil, 0
 	}
 	u.requests++
 	if earliest := now.Add(-userBurst * time.Second / userRate); u.due.Before(earliest) {

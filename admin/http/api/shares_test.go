@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -57,14 +58,14 @@ func TestShares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := strictShares()
 		ctx, cancel := context.WithCancel(t.Context())
-		working, refused := 0, 0
+		working, refused := 0, new(atomic.Int32)
 		ended := make(chan func(), userRequests)
 		for range userRequests + 10 {
 			go func() {
 				done, leave, err := startWork(ctx, s, "greedy")
 				switch {
 				case errors.Is(err, errTooMany):
-					refused++
+					refused.Add(1)
 				case err == nil:
 					working++
 					ended <- func() { done(); leave() }
@@ -72,8 +73,13 @@ func TestShares(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		if working != userCalls || refused != 10 {
-			t.Errorf("%d requests are worked on and %d refused, want %d and 10", working, refused, userCalls)
+		if refused.Load() > 0 {
+			t.Error("a request is refused without a wait")
+		}
+		time.Sleep(slots.Patience) // no request ends meanwhile
+		synctest.Wait()
+		if working != userCalls || refused.Load() != 10 {
+			t.Errorf("%d requests are worked on and %d refused, want %d and 10", working, refused.Load(), userCalls)
 		}
 		done, leave, err := startWork(ctx, s, "other")
 		if err != nil {
@@ -129,7 +135,7 @@ func TestPoolsFitTheListener(t *testing.T) {
 			if s.enterLogin(slots.Owner{Name: fmt.Sprint(i)}) != nil {
 				held++
 			}
-			if _, err := s.enter(t.Context(), slots.Owner{Name: fmt.Sprint(i), Rank: slots.Operator}); err == nil {
+			if s.requests.TryTake(slots.Owner{Name: fmt.Sprint(i), Rank: slots.Operator}) != nil {
 				held++
 			}
 		}
