@@ -98,7 +98,7 @@ func (svc *alterationService) ListFormerArguments(ctx context.Context, r *adminv
 		out.Former = append(out.Former, &adminv1.Table{Fields: Fields(f)})
 	}
 	slices.SortFunc(declarers, func(a, b cluster.FormerDeclarer) int { return b.Last.Compare(a.Last) })
-	for _, d := range declarers[:min(len(declarers), maxDeclarers)] {
+	for _, d := range declarers[:min(len(declarers), maxDeclarers+1)] { // one more shows that there are too many
 		out.Declarers = append(out.Declarers, &adminv1.FormerDeclarer{Series: doctor.SeriesOn(ownName(svc.broker), d.Series),
 			Arguments: Fields(d.Arguments), User: text(d.User), Host: text(d.Host), ClientName: text(d.Name), Protocol: d.Protocol,
 			Connected: d.Connected})
@@ -113,7 +113,7 @@ func (svc *alterationService) ListFormerArguments(ctx context.Context, r *adminv
 	for _, one := range answers {
 		out.Declarers = append(out.Declarers, one.GetDeclarers()...)
 	}
-	out.Declarers, out.UnreachableNodes = mergeDeclarers(out.Declarers), unreachable
+	out.Declarers, out.UnreachableNodes = firstOf(ctx, mergeDeclarers(out.Declarers), maxDeclarers, "applications"), unreachable
 	return out, nil
 }
 
@@ -123,8 +123,7 @@ func mergeDeclarers(list []*adminv1.FormerDeclarer) []*adminv1.FormerDeclarer {
 		arguments, _ := proto.MarshalOptions{Deterministic: true}.Marshal(&adminv1.Table{Fields: d.GetArguments()}) // it has travelled so
 		return [5]string{d.GetUser(), d.GetHost(), d.GetProtocol(), frontend.ApplicationName(d.GetClientName()), string(arguments)}
 	}
-	list = doctor.MergeSeries(list, key, func(sum, earlier *adminv1.FormerDeclarer) { sum.Connected = sum.Connected || earlier.Connected })
-	return list[:min(len(list), maxDeclarers)]
+	return doctor.MergeSeries(list, key, func(sum, earlier *adminv1.FormerDeclarer) { sum.Connected = sum.Connected || earlier.Connected })
 }
 
 // savedFormer returns what a backup needs to restore the former arguments in a vhost, or in all.

@@ -92,7 +92,9 @@ func (s *Server) audit(kind audit.Kind, c *caller, method string, request, respo
 		return
 	}
 	e := c.actor().Sign(entryOf(method, request))
-	e.Kind, e.Detail, e.Error, e.Idle = kind, detail, status.Convert(err).Message(), err != nil || foundNothing(response)
+	e.Kind, e.Detail, e.Error = kind, detail, status.Convert(err).Message()
+	took := removed != nil && removed.Messages > 0 // the response of a get in parts has none
+	e.Idle = err != nil || (foundNothing(response) && !took)
 	e.Removed = removed
 	s.opts.Broker.Records().Audit().Add(e)
 }

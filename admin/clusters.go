@@ -180,8 +180,8 @@ func (svc *clusterService) RemoveNode(ctx context.Context, r *adminv1.RemoveNode
 		return nil, toStatus(err)
 	}
 	after := svc.broker.State()
-	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Lost: lostWithNode(s, after, n.Name),
-		Advice: adviceAfterRemoval(s, after, n.Name)}, nil
+	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Advice: adviceAfterRemoval(s, after, n.Name),
+		Lost: firstOf(ctx, lostWithNode(s, after, n.Name), maxLosses, "losses")}, nil
 }
 
 // TransferLeader runs on the metadata leader.

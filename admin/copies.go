@@ -36,9 +36,10 @@ func (svc *exchangeService) ConvertExchange(ctx context.Context, r *adminv1.Conv
 const maxLosses = 1000
 
 // lostWithNode returns what was lost with a node, given the states before and after its removal.
+// It stops after one more than maxLosses.
 func lostWithNode(before, after *meta.State, node string) (list []*adminv1.Loss) {
 	add := func(vhost, name, what string) {
-		if len(list) < maxLosses {
+		if len(list) <= maxLosses {
 			list = append(list, &adminv1.Loss{Vhost: text(vhost), Name: text(name), What: what})
 		}
 	}

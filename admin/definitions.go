@@ -158,7 +158,7 @@ func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1
 			out.Unchanged++
 			continue
 		}
-		if len(out.Steps) < maxSteps {
+		if len(out.Steps) <= maxSteps { // one more shows that there are too many
 			out.Steps = append(out.Steps, &adminv1.DefinitionStep{Action: definitionActions[step.Action], Kind: definitionKinds[step.Kind],
 				Vhost: text(step.VHost), Name: text(step.Name), Text: text(step.String())})
 		}
@@ -224,6 +224,7 @@ func (svc *definitionService) apply(ctx context.Context, r definitionsRequest, s
 		return nil, executionStatus(err)
 	}
 	out := planOf(report.Plan, d, o.Prune)
+	out.Steps = firstOf(ctx, out.Steps, maxSteps, "steps")
 	out.Effects, out.Fingerprint, out.Stepwise = foreseen, report.Fingerprint, text(report.Stepwise)
 	if !o.DryRun && slices.Contains(foreseen.GetWarnings(), preview.ShortOfSpace) {
 		warn(ctx, preview.ShortOfSpace)

@@ -37,7 +37,7 @@ func (svc *nodeService) ExplainLogin(ctx context.Context, r *adminv1.ExplainLogi
 	if id, err := svc.broker.Backends().Login(ctx, c); err != nil {
 		out.Cause = text(err.Error())
 	} else {
-		out = &adminv1.ExplainLoginResponse{Accepted: true, User: text(id.Name), Backend: id.Origin(), Tags: texts(id.Tags), Checks: svc.loginChecks(id, r)}
+		out = &adminv1.ExplainLoginResponse{Accepted: true, User: text(id.Name), Backend: id.Origin(), Tags: texts(id.Tags), Checks: svc.loginChecks(ctx, id, r)}
 		out.Expires = expiryOf(id.Expires)
 		if d, ok := id.Grants.(auth.Describer); ok {
 			out.Rights = texts(d.Describe())
@@ -59,18 +59,19 @@ func expiryOf(t time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(t)
 }
 
-func (svc *nodeService) loginChecks(id *auth.Identity, r *adminv1.ExplainLoginRequest) (checks []*adminv1.LoginCheck) {
+func (svc *nodeService) loginChecks(ctx context.Context, id *auth.Identity, r *adminv1.ExplainLoginRequest) (checks []*adminv1.LoginCheck) {
 	add := func(allowed bool, verb any, kind, name string) {
 		checks = append(checks, &adminv1.LoginCheck{Operation: text(fmt.Sprintf("%s %s '%s'", verb, kind, name)), Allowed: allowed})
 	}
 	vhost := r.GetVhost()
 	if vhost == "" {
 		for v := range svc.broker.State().VHosts() {
-			if add(id.AllowsVHost(v.Name), "open", "vhost", v.Name); len(checks) == maxExplainedVHosts {
+			add(id.AllowsVHost(v.Name), "open", "vhost", v.Name)
+			if len(checks) > maxExplainedVHosts {
 				break
 			}
 		}
-		return checks
+		return firstOf(ctx, checks, maxExplainedVHosts, "virtual hosts")
 	}
 	add(id.AllowsVHost(vhost), "open", "vhost", vhost)
 	for _, on := range []auth.Resource{{Kind: "queue", Name: r.GetQueue(), VHost: vhost}, {Kind: "exchange", Name: r.GetExchange(), VHost: vhost}} {

@@ -5,16 +5,11 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
-	"github.com/brokerd/brokerd/cluster/records/history"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -22,7 +17,6 @@ import (
 const (
 	defaultCount = 10
 	maxCount     = 1000     // messages in a peek
-	maxTaken     = 10_000   // messages in a get
 	defaultBody  = 64 << 10 // bytes
 	maxBody      = 1 << 20  // bytes of a peeked body
 	maxExamined  = 10_000   // messages that a filtered peek looks at
@@ -169,90 +163,4 @@ func (s search) run(ctx context.Context, peek func(queue.PeekFrom, int) ([]queue
 		out.NextOffset = *next
 	}
 	return out, ctx.Err()
-}
-
-// GetMessages returns the messages to the queue if the call is canceled.
-func (svc *queueService) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*adminv1.GetMessagesResponse, error) {
-	count, limit, err := bounds(r.GetCount(), 1, maxTaken, r.GetBodyBytes(), maxMessage)
-	if err != nil {
-		return nil, err
-	}
-	access, err := act(ctx, svc.broker, r.GetVhost())
-	if err != nil {
-		return nil, err
-	}
-	h, err := access.QueueForRead(r.GetName())
-	if err == nil {
-		err = svc.checkNotPaused(h.ID())
-	}
-	if err != nil {
-		return nil, toStatus(err)
-	}
-	out := &adminv1.GetMessagesResponse{}
-	var taken []queue.Range
-	outcome := queue.Release
-	defer func() {
-		for _, offsets := range taken {
-			svc.broker.Records().History().Offsets(operator(ctx), h.ID(), offsets, history.KindOf(outcome), "")
-		}
-		settle(ctx, h, outcome, taken)
-	}()
-	for shown := 0; len(out.Messages) < count && shown < maxShown && ctx.Err() == nil; {
-		p, remaining, ok, err := h.Get(false)
-		if err != nil {
-			return nil, toStatus(access.QueueError(err, r.GetName()))
-		}
-		out.Remaining = uint64(remaining)
-		if !ok && len(taken) == 0 && remaining > 0 && svc.hasRate(h.ID()) {
-			return nil, notHere("queue '%s' in vhost '%s' has %d ready messages, but hands out none now because of max-delivery-rate: "+
-				"try again, or peek at them", text(r.GetName()), text(r.GetVhost()), remaining)
-		}
-		if !ok {
-			break
-		}
-		svc.broker.Records().History().Delivered(operator(ctx), h.ID(), false, p)
-		taken = append(taken, queue.Range{First: p.First, Last: p.First})
-		var rec block.Record
-		if _, err := block.Parse(p.Records, p.Tail, &rec); err != nil {
-			return nil, status.Error(codes.DataLoss, err.Error())
-		}
-		if svc.broker.LikeRabbitMQ() {
-			convert.RestoreCC(&rec)
-		}
-		out.Messages = append(out.Messages, messageOf(&rec, p.First, rec.Priority, p.Redelivered, p.Failures, limit))
-		shown += min(len(rec.Body), limit)
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	switch r.GetAckMode() {
-	case adminv1.AckMode_ACK_MODE_ACKNOWLEDGE:
-		outcome = queue.Ack
-	case adminv1.AckMode_ACK_MODE_REJECT:
-		outcome = queue.Drop
-	}
-	return out, nil
-}
-
-// hasRate reports whether a queue has a delivery rate.
-func (svc *queueService) hasRate(id uint64) bool {
-	q := svc.broker.State().QueueByID(id)
-	if q == nil {
-		return false
-	}
-	set, _ := policy.QueueSettings(tableIn(q.Arguments), svc.broker.Policies(q.VHost).ForQueue(q.Name, q.Type))
-	return set.DeliveryRate.Limits()
-}
-
-// settle waits for the queue, so that the caller's next request to any node sees the outcome.
-func settle(ctx context.Context, h queue.Handle, o queue.Outcome, taken []queue.Range) {
-	if len(taken) == 0 {
-		return
-	}
-	done := make(chan struct{})
-	h.Settle(&queue.Settlement{Handle: h, Outcome: o, Ranges: taken, Done: func() { close(done) }})
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
 }

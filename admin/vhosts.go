@@ -5,10 +5,12 @@ import (
 	"iter"
 	"maps"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -38,10 +40,11 @@ func putMode(mode adminv1.PutMode, exists bool, kind, name string) error {
 // clusterStats sums the vhost stats of all nodes.
 func (svc *vhostService) clusterStats(ctx context.Context) (sums map[string]*adminv1.VHost, unreachable []string) {
 	sums = maps.Clone(svc.sampler.census().vhosts)
-	answers, unreachable := askPeers(ctx, svc.peers, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.ListVHosts,
-		&adminv1.ListVHostsRequest{PageSize: maxPage})
-	for _, r := range answers {
-		for _, v := range r.GetVhosts() {
+	answers, unreachable := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) ([]*adminv1.VHost, error) {
+		return paging.All(ctx, adminv1.NewVHostServiceClient(conn).ListVHosts, &adminv1.ListVHostsRequest{}, (*adminv1.ListVHostsResponse).GetVhosts)
+	})
+	for _, list := range answers {
+		for _, v := range list {
 			sums[v.GetName()] = rates.Sum(sums[v.GetName()], v)
 		}
 	}

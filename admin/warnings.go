@@ -37,7 +37,7 @@ func (w *Warnings) All() []string {
 	return slices.Clone(w.list)
 }
 
-// warn tells the caller of something that cannot be taken back.
+// warn tells the caller of something that cannot be taken back, or that the answer leaves out.
 func warn(ctx context.Context, warning string) {
 	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
 		w.mu.Lock()
@@ -46,6 +46,15 @@ func warn(ctx context.Context, warning string) {
 		return
 	}
 	_ = grpc.SetTrailer(ctx, metadata.Pairs(adminv1.WarningTrailer, warning)) // it fails if the caller has left
+}
+
+// firstOf returns at most n items of a list, and warns if there are more. what is their plural.
+func firstOf[T any](ctx context.Context, list []T, n int, what string) []T {
+	if len(list) <= n {
+		return list
+	}
+	warn(ctx, fmt.Sprintf("only the first %d %s are shown", n, what))
+	return list[:n]
 }
 
 // warnIfShort warns if undo has no room for the messages that a call has handed to it, and reports

@@ -38,9 +38,13 @@ func linkFamilies(s *Snapshot) (list []family) {
 
 // eachLinkFamilies returns the series of each link that is not disabled.
 func eachLinkFamilies(s *Snapshot) (list []family) {
-	left := maxLinks
+	left, leftOut := maxLinks, 0
 	for _, l := range s.Links {
-		if left == 0 || !s.reports(&l) || l.State == link.Disabled {
+		if !s.reports(&l) || l.State == link.Disabled {
+			continue
+		}
+		if left == 0 {
+			leftOut++
 			continue
 		}
 		left--
@@ -55,5 +59,5 @@ func eachLinkFamilies(s *Snapshot) (list []family) {
 			{"brokerd_link_last_message_timestamp_seconds", "", labels, gauge, "When the link last forwarded a message; 0 for never.", float64(max(l.LastMessage.Unix(), 0))},
 		}...)
 	}
-	return list
+	return append(list, family{"brokerd_links_left_out", "", nil, gauge, "Links beyond the first 2,000, which have no series of their own.", float64(leftOut)})
 }

@@ -27,7 +27,8 @@ func quotaFamilies(s *Snapshot) (list []family) {
 			family{"brokerd_quota_used", "", labels, gauge, "The use of a quota in the whole cluster.", float64(q.Used)},
 			family{"brokerd_quota_reached", "", labels, gauge, "1 while a quota slows down or blocks publishers.", truth(q.Reached)})
 	}
-	return list
+	return append(list, family{"brokerd_quotas_left_out", "", nil, gauge, "Quotas beyond the first 3,000, which have no series.",
+		float64(max(len(s.Quotas)-maxQuotas, 0))})
 }
 
 func inputFamilies(s *Snapshot) []family {

@@ -40,6 +40,8 @@ type call struct {
 	release func()                   // frees the worker slot; nil until work
 	leave   func()                   // ends the request in the user's share; may be nil
 	wait    time.Duration            // see patient
+	begun   bool                     // the status and a part of the body are sent
+	cuts    []string                 // what the response leaves out; see noteCut
 
 	publishers *adminv1.CountPublishersResponse // cached by showPublishers
 	diagnose   func(*adminv1.Queue) string      // cached by showDiagnosis
@@ -108,8 +110,8 @@ func (c *call) serve() {
 	var warnings admin.Warnings
 	c.r = c.r.WithContext(warnings.In(c.ctx()))
 	answer, err := c.handle()
-	c.warn(warnings.All())
-	if c.ctx().Err() != nil {
+	c.warn(append(warnings.All(), c.cuts...))
+	if c.ctx().Err() != nil && !c.begun {
 		c.w.WriteHeader(nethttp.StatusServiceUnavailable) // the client is usually gone
 		return
 	}
@@ -133,13 +135,17 @@ func (c *call) options(p *pathRoutes) {
 	c.w.WriteHeader(nethttp.StatusOK)
 }
 
-// work waits for a worker slot.
+// work admits the request, and waits for a worker slot.
 func (c *call) work() (err error) {
 	if c.user != nil {
 		if c.leave, err = c.api.shares.enter(c.ctx(), c.owner()); err != nil {
 			return err
 		}
 	}
+	return c.takeSlot()
+}
+
+func (c *call) takeSlot() error {
 	slot := c.api.shares.calls.Take(c.ctx(), c.owner(), 1)
 	if slot == nil {
 		return c.ctx().Err()
@@ -413,31 +419,42 @@ func (c *call) patient() { c.wait = maxSending }
 // send writes JSON. It holds the worker slot while it waits for memory, to bound waiting bodies.
 func (c *call) send(code int, v any) {
 	body := appendJSON(nil, v)
-	if len(body) > smallAnswer {
-		owner := c.owner()
-		if c.wait > 0 || !c.api.shares.strict() { // the only copy of some data must not fail for a share
-			owner.Name = rand.Text()
-		}
-		ctx, cancel := context.WithTimeout(c.ctx(), max(c.wait, maxWait))
-		defer cancel()
-		room := c.api.shares.answers.Take(ctx, owner, min(cap(body), maxAnswers))
-		if room == nil {
-			c.fail(errTooBusy)
-			return
-		}
-		defer room.Release()
+	room, ok := c.awaitRoom(body)
+	if !ok {
+		c.fail(errTooBusy)
+		return
 	}
+	defer room.Release()
 	if c.release != nil {
 		c.release()
 	}
-	h := c.w.Header()
-	h.Set("Content-Type", "application/json")
-	h.Set("Content-Security-Policy", "default-src 'none'")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Content-Length", strconv.Itoa(len(body)))
+	c.setJSONHeaders()
+	c.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	_ = nethttp.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(maxSending))
 	c.w.WriteHeader(code)
 	if c.r.Method != nethttp.MethodHead {
 		_, _ = c.w.Write(body) // the client may be gone
 	}
+}
+
+func (c *call) setJSONHeaders() {
+	h := c.w.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("Content-Security-Policy", "default-src 'none'")
+	h.Set("X-Content-Type-Options", "nosniff")
+}
+
+// awaitRoom waits until a body may be sent. The claim is nil for a small one.
+func (c *call) awaitRoom(body []byte) (room *slots.Claim, ok bool) {
+	if len(body) <= smallAnswer {
+		return nil, true
+	}
+	owner := c.owner()
+	if c.wait > 0 || !c.api.shares.strict() { // the only copy of some data must not fail for a share
+		owner.Name = rand.Text()
+	}
+	ctx, cancel := context.WithTimeout(c.ctx(), max(c.wait, maxWait))
+	defer cancel()
+	room = c.api.shares.answers.Take(ctx, owner, min(cap(body), maxAnswers))
+	return room, room != nil
 }

@@ -11,6 +11,7 @@ import (
 	"io"
 	"mime"
 	"mime/multipart"
+	nethttp "net/http"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -107,14 +108,24 @@ const maxWarnings = 2 << 10
 
 // warn puts warnings into headers, because clients expect an answer without a body.
 func (c *call) warn(warnings []string) {
-	size := 0
+	size, name := 0, "Warning"
+	if c.begun {
+		name = nethttp.TrailerPrefix + name
+	}
 	for i, w := range warnings {
 		value := "299 - " + strconv.QuoteToASCII(w)
 		if size += len(value); size > maxWarnings {
-			c.w.Header().Add("Warning", fmt.Sprintf(`299 - "%d more; a diff shows them (%s)"`, len(warnings)-i, shell.Help("definitions diff")))
+			c.w.Header().Add(name, fmt.Sprintf(`299 - "%d more; a diff shows them (%s)"`, len(warnings)-i, shell.Help("definitions diff")))
 			return
 		}
-		c.w.Header().Add("Warning", value)
+		c.w.Header().Add(name, value)
+	}
+}
+
+// noteCut warns once that the response leaves something out.
+func (c *call) noteCut(what string) {
+	if !slices.Contains(c.cuts, what) {
+		c.cuts = append(c.cuts, what)
 	}
 }
 

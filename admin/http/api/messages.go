@@ -5,11 +5,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"math"
-	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/admin/paging"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -106,69 +104,6 @@ func (c *call) readProperties(v any) (*adminv1.Properties, error) {
 	p.Headers, err = table("properties.headers", m["headers"])
 	p.EmptyHeaders = m["headers"] != nil && len(p.Headers) == 0 && c.likeRabbitMQ()
 	return p, err
-}
-
-var ackModes = map[string]adminv1.AckMode{
-	"ack_requeue_true":     adminv1.AckMode_ACK_MODE_REQUEUE,
-	"reject_requeue_true":  adminv1.AckMode_ACK_MODE_REQUEUE,
-	"ack_requeue_false":    adminv1.AckMode_ACK_MODE_ACKNOWLEDGE,
-	"reject_requeue_false": adminv1.AckMode_ACK_MODE_REJECT,
-}
-
-// mostGot bounds the messages of one get.
-const mostGot = 10_000
-
-func getMessages(c *call) (any, error) {
-	f := c.fields("ackmode", "count", "encoding")
-	modeName, _ := f.values["ackmode"].(string)
-	mode, ok := ackModes[modeName]
-	if !ok {
-		f.refuse("ackmode: got %s, want ack_requeue_true, ack_requeue_false, reject_requeue_true or reject_requeue_false", f.raw("ackmode"))
-	}
-	encoding := f.values["encoding"]
-	if encoding != encodedAuto && encoding != encodedBase64 {
-		f.refuse("Unsupported encoding. Please use auto or base64.")
-	}
-	count := f.number("count")
-	shownBytes := int64(math.MaxInt32)
-	if f.has("truncate") {
-		shownBytes = f.number("truncate")
-	}
-	if f.err != nil {
-		return nil, f.err
-	}
-	if count < 0 || count > mostGot {
-		count = mostGot
-	}
-	if c.state().VHost(c.params["vhost"]) == nil {
-		return nil, errNotFound
-	}
-	if count == 0 {
-		return []any{}, nil
-	}
-	c.patient()
-	r, err := adminv1.NewQueueServiceClient(c.admin).GetMessages(c.ctx(), &adminv1.GetMessagesRequest{Vhost: c.params["vhost"], Name: c.params["name"],
-		Count: uint32(count), AckMode: mode, BodyBytes: uint32(min(max(shownBytes, 1), 1<<30))})
-	if status.Code(err) == codes.NotFound {
-		return nil, &problem{404, "not_found", status.Convert(err).Message()}
-	}
-	if err != nil {
-		return nil, asReply(err)
-	}
-	list := make([]*object, len(r.GetMessages()))
-	for i, m := range r.GetMessages() {
-		body := m.GetBody()[:min(int64(len(m.GetBody())), max(shownBytes, 0))]
-		p := deliveredProperties(m)
-		properties := showProperties(p)
-		if p.GetEmptyHeaders() && len(p.GetHeaders()) == 0 && c.likeRabbitMQ() {
-			properties.add("headers", obj())
-		}
-		o := obj("payload_bytes", m.GetBodySize(), "redelivered", m.GetRedelivered(), "exchange", m.GetExchange(), "routing_key", m.GetRoutingKey(),
-			"message_count", r.GetRemaining()+uint64(len(list)-1-i), "properties", properties)
-		addPayload(o, body, encoding == encodedAuto && utf8.Valid(body))
-		list[i] = o
-	}
-	return list, nil
 }
 
 func showProperties(p *adminv1.Properties) *object {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 	"sort"
 	"strconv"
@@ -25,6 +26,12 @@ const (
 	maxAge      = 365 * 24 * 60 * 60 // in seconds
 )
 
+// Warnings of a response that lacks samples.
+var (
+	spanTooLong    = fmt.Sprintf("samples are left out: ask for at most %d of each value, within a year", mostSamples)
+	tooManySamples = fmt.Sprintf("samples after the first %d are left out: ask for fewer objects or columns", allSamples)
+)
+
 // span is the requested range of samples, zero for none.
 type span struct{ age, step time.Duration }
 
@@ -32,7 +39,11 @@ type span struct{ age, step time.Duration }
 func (c *call) spanOf(kind string) span {
 	age, err := strconv.Atoi(c.query.Get(kind + "_age"))
 	step, wrong := strconv.Atoi(c.query.Get(kind + "_incr"))
-	if err != nil || wrong != nil || step <= 0 || age < step || age > maxAge || age/step > mostSamples {
+	if err != nil || wrong != nil || step <= 0 || age < step {
+		return span{}
+	}
+	if age > maxAge || age/step > mostSamples {
+		c.noteCut(spanTooLong)
 		return span{}
 	}
 	return span{time.Duration(age) * time.Second, time.Duration(step) * time.Second}
@@ -48,6 +59,9 @@ func (c *call) rated(o *object, name string, n uint64, rate float64, kind string
 		return
 	}
 	s := c.spanOf(kind)
+	if s.step > 0 && c.samples >= allSamples {
+		c.noteCut(tooManySamples)
+	}
 	switch {
 	case s.step > 0 && c.samples < allSamples:
 		if len(h) > 0 {

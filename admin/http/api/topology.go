@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -131,12 +132,13 @@ const maxAsked = 8
 
 // showEnds adds the stats of exchanges and queues.
 func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
-	exchanges, err := adminv1.NewExchangeServiceClient(c.admin).ListExchanges(c.ctx(), &adminv1.ListExchangesRequest{PageSize: fetched, Vhost: vhost})
+	exchanges, err := paging.All(c.ctx(), adminv1.NewExchangeServiceClient(c.admin).ListExchanges, &adminv1.ListExchangesRequest{Vhost: vhost},
+		(*adminv1.ListExchangesResponse).GetExchanges)
 	if err != nil {
 		return nil, err
 	}
 	known := make(map[string]*adminv1.Exchange)
-	for _, x := range exchanges.GetExchanges() {
+	for _, x := range exchanges {
 		known[x.GetName()] = x
 	}
 	list := make([]*object, len(ends))

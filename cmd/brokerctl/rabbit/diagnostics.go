@@ -345,15 +345,22 @@ func peekAt(a *ctl.App) *cobra.Command {
 			return client.Problemf(client.ExitData, "position %q is not from 1 to 1000; to look further, see --from in %s", c.Args[1],
 				shell.Help("queues peek"))
 		}
-		found, err := c.Queues().PeekMessages(c.Ctx, &adminv1.PeekMessagesRequest{Vhost: c.VHost, Name: c.Args[0], Count: uint32(position)})
-		if err != nil {
-			return err
+		r := &adminv1.PeekMessagesRequest{Vhost: c.VHost, Name: c.Args[0], Count: uint32(position)}
+		for { // large messages fill an answer early
+			found, err := c.Queues().PeekMessages(c.Ctx, r)
+			if err != nil {
+				return err
+			}
+			messages := found.GetMessages()
+			if len(messages) >= int(r.Count) {
+				forPeople(c)
+				return c.Show(ctl.MessageColumns.Object(messages[r.Count-1]))
+			}
+			if found.GetEnd() || len(messages) == 0 {
+				return client.Problemf(client.ExitNotThere, "queue %q has no message at position %d", c.Args[0], position)
+			}
+			r.From, r.Offset, r.Count = adminv1.PeekFrom_PEEK_FROM_OFFSET, found.GetNextOffset(), r.Count-uint32(len(messages))
 		}
-		if len(found.GetMessages()) < int(position) {
-			return client.Problemf(client.ExitNotThere, "queue %q has no message at position %d", c.Args[0], position)
-		}
-		forPeople(c)
-		return c.Show(ctl.MessageColumns.Object(found.GetMessages()[position-1]))
 	})
 }
 
