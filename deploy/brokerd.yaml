@@ -442,7 +442,7 @@ cluster:
 #  commit_timeout: 5s
 
 definitions:
-## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, a YAML file, or a directory whose *.json files, or else its YAML files, are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep default_user.
+## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, a YAML file, or a directory whose *.json files, or else its YAML files, are taken together. A mistake in them stops the start. A new cluster that gets another administrator this way does not keep default_user.
 #  load: ""
 ## Where to fetch the definitions, in place of definitions.load. If that fails, a cluster that is in use goes on with the last good copy, and a new one does not start.
 #  url: ""
@@ -465,6 +465,8 @@ definitions:
 #    insecure: false
 ## A new cluster keeps only the users of definitions.load, even if none of them is an administrator.
 #  only_users: false
+## Of definitions that were loaded before, a start declares only the transient, auto-delete and expiring objects again. With false it imports all, as RabbitMQ does, which brings back deleted objects and former passwords.
+#  skip_if_unchanged: true
 
 links:
 ## Shovels wait for missing queues instead of declaring them: the default of src-predeclared and dest-predeclared.

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 )
@@ -53,7 +54,11 @@ func (n *Node) loadDefinitions(ctx context.Context, path string) error {
 	if unused {
 		n.awaitFounders(ctx)
 	}
-	loaded, err := definitions.Load(ctx, n.broker, path)
+	load := definitions.Load
+	if !n.cfg.Definitions.SkipIfUnchanged && n.broker.Adopted(upgrade.RepeatedImports) {
+		load = definitions.LoadAlways
+	}
+	loaded, err := load(ctx, n.broker, path)
 	if err != nil {
 		return err
 	}

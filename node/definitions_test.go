@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/cluster/meta"
 	. "github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testlog"
@@ -21,6 +23,29 @@ const loadedFile = `{
 "users": [{"name": "boss", "password": "b", "tags": ["administrator"]}],
 "permissions": [{"user": "boss", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
 "queues": [{"name": "q", "vhost": "/", "durable": true, "auto_delete": false}]}`
+
+func TestUnchangedDefinitionsAreImportedIfAskedFor(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "definitions.json")
+	noError(t, os.WriteFile(path, []byte(loadedFile), 0o600))
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.Start(t, 1, testcluster.UpgradedFrom(t, meta.Release07), func(c *config.Config) {
+			c.Definitions.Load, c.Definitions.SkipIfUnchanged = path, false
+		}).Nodes[0]
+		for _, finished := range []bool{false, true} {
+			if finished {
+				noError(t, n.FinishUpgrade(false))
+			} else {
+				orPanic(n.Broker().Admin().DeleteQueue(t.Context(), "/", "q", false, false))
+			}
+			noError(t, n.Stop())
+			noError(t, n.Start())
+			if back := n.Broker().State().Queue("/", "q") != nil; back != finished {
+				t.Errorf("the upgrade is finished: %t, and the deleted queue is back: %t", finished, back)
+			}
+		}
+	})
+}
 
 // TestLoadDefinitions starts a node with definitions: first a file with a mistake, then a good one,
 // then the good one again.

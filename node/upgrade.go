@@ -44,6 +44,9 @@ func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
 			"makes aliveness-test and the readiness checks ignore alarms; let monitors ask health/checks/alarms")
 	case upgrade.StaticShovels:
 		add(len(cfg.Links.Shovels) > 0, "links.shovels", "is left out of exports, and listed without passwords")
+	case upgrade.RepeatedImports:
+		add(!cfg.Definitions.SkipIfUnchanged && n.definitionsPath() != "", "definitions.skip_if_unchanged",
+			"makes each start import the definitions again, which brings back deleted objects and former passwords")
 	case upgrade.SlowNodes:
 		clustered := len(n.broker.Meta().Voters()) > 1
 		add(clustered && cfg.Cluster.SlowMargin > 0, "cluster.slow_margin", "begins to move leaders away from a slow node")

@@ -28,12 +28,21 @@ type Loaded struct {
 // Load imports a file, or the files in a directory, unless the cluster has [Seen] the same
 // content. For an invalid path or content it returns [Errors] and changes nothing.
 func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) {
+	return load(ctx, b, path, true)
+}
+
+// LoadAlways is Load, but also imports content that the cluster has seen.
+func LoadAlways(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) {
+	return load(ctx, b, path, false)
+}
+
+func load(ctx context.Context, b *cluster.Broker, path string, skipSeen bool) (*Loaded, error) {
 	files, err := read(path)
 	if err != nil {
 		return nil, Errors{{Position: Position{File: path}, Text: err.Error()}}
 	}
 	digest := digestOf(files)
-	if Seen(b.State(), digest) {
+	if skipSeen && Seen(b.State(), digest) {
 		return &Loaded{Skipped: true, Report: reload(ctx, b, files)}, renewOwn(ctx, b, digest)
 	}
 	ctx = For(ctx, b)

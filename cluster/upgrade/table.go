@@ -73,6 +73,7 @@ const (
 	DiskBallast
 	MemoryHigh
 	LoneAttempts
+	RepeatedImports
 )
 
 // Row describes a Change.
@@ -243,6 +244,8 @@ var table = [...]Row{
 	LoneAttempts: {Name: "lone-attempts", Release: meta.Release08,
 		NoObjects: "It concerns only messages whose consumers are lost later.",
 		Summary:   "A message that has used over half of its delivery limit, and whose last consumer was lost, is delivered alone. A lost consumer counts against only one such message."},
+	RepeatedImports: {Name: "repeated-imports", Release: meta.Release08, find: (*finder).settings,
+		Summary: "With `definitions.skip_if_unchanged = false`, each start imports the definitions, even if they are unchanged."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

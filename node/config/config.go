@@ -341,10 +341,11 @@ const (
 
 // Definitions says which definitions the node imports when it starts.
 type Definitions struct {
-	Load      string // a file, or a directory with *.json files; empty for none
-	OnlyUsers bool   // a new cluster has no users but those of Load
-	URL       string // replaces Load
-	TLS       ProviderTLS
+	Load            string // a file, or a directory with *.json files; empty for none
+	OnlyUsers       bool   // a new cluster has no users but those of Load
+	URL             string // replaces Load
+	SkipIfUnchanged bool   // or else each start imports them; see upgrade.RepeatedImports
+	TLS             ProviderTLS
 }
 
 // Links configures shovels and federation.

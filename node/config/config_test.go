@@ -50,7 +50,7 @@ func TestDefaults(t *testing.T) {
 		Bounds:  Bounds{-1, -1, -1, -1, []string{"classic", "quorum", "stream"}},
 		Rules:   Rules{MaxConsumers: -1, MaxLinks: 1024, StampTime: "never", StampNode: "never", StampMQTTClientID: "never"},
 		Metrics: Metrics{ServerTLS: server, Path: "/metrics", MaxConnections: 256},
-		WebTLS:  server, Definitions: Definitions{TLS: client}, Links: Links{TLS: client},
+		WebTLS:  server, Definitions: Definitions{TLS: client, SkipIfUnchanged: true}, Links: Links{TLS: client},
 
 		OAuth2: OAuth2{HTTPPasswords: "allow", Options: oauth.Options{RequireExpiry: true, Leeway: 30 * time.Second, KeyRefresh: 5 * time.Minute,
 			ResourceServer: oauth.ResourceServer{Preset: "none", Algorithms: oauth.Algorithms}}},

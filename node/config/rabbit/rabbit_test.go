@@ -160,6 +160,7 @@ var meanings = []struct {
 	{conf(withHTTPS + "management.tcp.ip = 127.0.0.1"), "http.listen=127.0.0.1:15672 http.tls.listen=:443"},
 	{conf("management.listener.port = 80;management.listener.ssl = false;management.path_prefix = mq/;prometheus.tcp.port = 9"), "http.listen=:80 http.path_prefix=/mq metrics.listen=:9"},
 	{conf("definitions.import_backend = local_filesystem;definitions.local.path = /d"), "definitions.load=/d definitions.only_users=true"},
+	{conf("load_definitions = /d;definitions.skip_if_unchanged = false"), "definitions.skip_if_unchanged=false"},
 	{conf("load_definitions = /d;default_pass = own"), "definitions.only_users=false"},
 	{conf("queue_master_locator = min-masters;default_queue_type = quorum;auth_backends.1 = internal"), "cluster.queue_leader_locator=balanced queue.default_type=quorum"},
 	{conf("log.exchange = true"), "log.exchange=info"},

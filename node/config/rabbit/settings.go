@@ -25,7 +25,7 @@ func (t *translator) translate() {
 
 	t.copy("amqp.heartbeat", withUnit("s"), "heartbeat")
 	t.copy("amqp.handshake_timeout", withUnit("ms"), "handshake_timeout")
-	t.copy("amqp.consumer_timeout", ackTimeout, "consumer_timeout")
+	t.copy("amqp.consumer_timeout", ConsumerTimeout, "consumer_timeout")
 	t.copy("amqp.channel_max", limit(65535, "0"), "max_channels_per_connection", "channel_max")
 	t.copy("amqp.frame_max", limit(16<<20, "0"), "frame_max")
 	t.copy("amqp.max_connections", limit(1_000_000, "infinity"), "max_connections", "connection_max")
@@ -175,8 +175,11 @@ func (t *translator) definitions() {
 		t.copy("definitions.url", file, "definitions.https.url")
 		t.clientTLS("definitions.tls", "definitions.tls")
 	}
-	if e := t.take("definitions.skip_if_unchanged"); e.or("true") != "true" {
-		t.note(e, "has no meaning here: definitions that were loaded before are always skipped, except for their temporary objects")
+	// Earlier releases started with any value.
+	if e := t.take("definitions.skip_if_unchanged"); e.or("true") == "false" {
+		t.set("definitions.skip_if_unchanged", "false", e)
+	} else if e.or("true") != "true" {
+		t.note(e, "is neither true nor false, and counts as true")
 	}
 	t.copy("definitions.load", file, "definitions.local.path", "load_definitions", "management.load_definitions")
 	// RabbitMQ makes no default user beside definitions, so the well-known password must not work.

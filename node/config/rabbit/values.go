@@ -53,8 +53,9 @@ func limit(most uint64, lifted string) conversion {
 	}
 }
 
-// ackTimeout rounds milliseconds up to seconds. People write huge values to switch the timeout off.
-func ackTimeout(s string) (string, error) {
+// ConsumerTimeout translates consumer_timeout, and rounds it up to seconds. People write huge values to
+// switch the timeout off.
+func ConsumerTimeout(s string) (string, error) {
 	if s == "undefined" || s == "infinity" || s == "false" {
 		return "0", nil
 	}
