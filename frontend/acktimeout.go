@@ -115,7 +115,7 @@ func (d *Deliveries) limitOf(p ackTimeoutKey) ackLimit {
 	}
 	limit := time.Duration(min(timeout, maxExpiration)) * time.Millisecond
 	if timeout < 0 {
-		limit = max(0, d.c.opts.ConsumerTimeout)
+		limit = d.c.srv.ConsumerTimeout()
 	}
 	switch {
 	case lease > 0:
@@ -279,4 +279,15 @@ func (d *Deliveries) stopWatch() {
 }
 
 // ConsumerTimeout returns the timeout for queues that set none, 0 for no limit.
-func (s *Server) ConsumerTimeout() time.Duration { return max(0, s.opts.ConsumerTimeout) }
+func (s *Server) ConsumerTimeout() time.Duration {
+	if changed := s.consumerTimeout.Load(); changed != nil {
+		return *changed
+	}
+	return max(0, s.opts.ConsumerTimeout)
+}
+
+// SetConsumerTimeout replaces Options.ConsumerTimeout, also for outstanding deliveries. 0 means no limit.
+func (s *Server) SetConsumerTimeout(timeout time.Duration) {
+	s.consumerTimeout.Store(&timeout)
+	s.ReviewAckLimits()
+}

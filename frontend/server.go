@@ -53,6 +53,8 @@ type Server struct {
 	departures departureLog
 	reviews    atomic.Int32 // calls of ReviewAckLimits that are not served yet
 
+	consumerTimeout atomic.Pointer[time.Duration] // nil until SetConsumerTimeout
+
 	nextID  atomic.Uint64
 	expired atomic.Uint64 // see ExpiredLogins
 	open    atomic.Int64  // connections that count against MaxConnections

@@ -44,6 +44,9 @@ func (n *Node) apply(cfg *config.Config) {
 		n.resizeMemory(old, cfg)
 	}
 	n.live.Store(cfg)
+	if cfg.AMQP.ConsumerTimeout != old.AMQP.ConsumerTimeout {
+		n.server.SetConsumerTimeout(cfg.AMQP.ConsumerTimeout)
+	}
 	if cfg.Memory.Watermark() != old.Memory.Watermark() || cfg.Store.MinFree != old.Store.MinFree {
 		n.checkResources() // a script that blocks publishers relies on that in its next step
 	}

@@ -453,7 +453,7 @@
       brokerd: current; up to 5 s old if the node has more than 5,000 queues and connections
     - subject: more than 1,000 requests per second, or 100 concurrent requests, from one user
       rabbitmq: served
-      brokerd: delayed, or refused with 429
+      brokerd: delayed; refused with 429 if no place is free within 2 s
     - subject: an invalid escape in a path, such as `%zz`
       rabbitmq: '400 without a body'
       brokerd: '400 with the text `400 Bad Request`'
@@ -599,10 +599,10 @@
         - '^rabbitmqctl clear_vhost_limits fails: true => false$'
     - subject: '`eval`, `remote_shell`, `encode` and other commands for Erlang'
       rabbitmq: work
-      brokerd: fail and say what to use, except for the expressions of RabbitMQ's operator and of Puppet
+      brokerd: fail and say what to use, except for [common expressions](rabbitmq-mode.md#eval)
     - subject: the text of `status`, `cluster_status`, `report` and `environment`
       rabbitmq: its layout
-      brokerd: another layout, with the lines for the version, maintenance, plugins and listeners; use `--formatter json`
+      brokerd: another layout; `status` and `cluster_status` end with RabbitMQ's sections, without the lines about Erlang
     - subject: columns for Erlang processes, mirrors, packets and disk operations
       rabbitmq: filled
       brokerd: empty
@@ -623,6 +623,9 @@
     - subject: file size limit
       rabbitmq: '20 MB over HTTP'
       brokerd: almost 256 MiB with `brokerctl`, 512 MiB with `definitions.load`
+    - subject: a restart with an unchanged file
+      rabbitmq: imports it again, which restores deleted objects and former passwords
+      brokerd: declares only its transient, auto-delete and expiring objects, unless you set `definitions.skip_if_unchanged = false`
     - subject: an error in the file
       rabbitmq: everything before it is imported
       brokerd: nothing is imported, and each error is reported with line, column, field and value. `brokerctl definitions import --skip-invalid` imports the rest and lists what it skipped

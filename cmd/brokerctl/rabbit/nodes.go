@@ -49,12 +49,18 @@ func rabbitNodes(a *ctl.App) []*cobra.Command {
 			if err != nil {
 				return err
 			}
-			if forPeople(c); c.Tool != "" && c.Format == output.Table && len(c.Columns) == 0 {
-				if err := c.Println(output.Clean("Cluster name: " + s.GetClusterName())); err != nil {
-					return err
-				}
+			forPeople(c)
+			state := rabbitClusterObject(s, versionOf(c), c.Format)
+			if c.Tool == "" || c.Format != output.Table || len(c.Columns) > 0 {
+				return c.Show(state)
 			}
-			return c.Show(rabbitClusterObject(s, versionOf(c), c.Format))
+			if err := c.Println(output.Clean("Cluster name: " + s.GetClusterName())); err != nil {
+				return err
+			}
+			if err := c.Show(state); err != nil {
+				return err
+			}
+			return printClusterSections(c, s)
 		}),
 		change(a, "forget_cluster_node", "cluster remove", "brokerctl forget_cluster_node node4", "Removing node %s from the cluster ...", []string{"NODE"}, func(c *ctl.Call) error {
 			node, err := nodeNamed(c, c.Args[0])
@@ -152,7 +158,7 @@ func rabbitMaintenance(a *ctl.App) []*cobra.Command {
 // running counts the nodes that can be reached.
 func running(nodes []*adminv1.Node) (n uint64) {
 	for _, x := range nodes {
-		if x.GetState() == adminv1.NodeState_NODE_STATE_RUNNING || x.GetState() == adminv1.NodeState_NODE_STATE_DRAINING {
+		if runs(x) {
 			n++
 		}
 	}

@@ -3,19 +3,36 @@ package rabbit
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
-	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // maintained says whether a node is in what RabbitMQ calls maintenance mode.
 func maintained(n *adminv1.Node) bool { return n.GetState() == adminv1.NodeState_NODE_STATE_DRAINING }
+
+// runs reports whether a node can be reached.
+func runs(n *adminv1.Node) bool {
+	return n.GetState() == adminv1.NodeState_NODE_STATE_RUNNING || maintained(n)
+}
+
+func maintenanceStatus(n *adminv1.Node) string {
+	if maintained(n) {
+		return "marked for maintenance"
+	}
+	return "not under maintenance"
+}
+
+func productVersion(n *adminv1.Node) string { return strings.TrimPrefix(n.GetRelease(), "brokerd ") }
+
+func systemOf(s *adminv1.GetNodeStatusResponse) string {
+	system, _, _ := strings.Cut(s.GetPlatform()[strings.LastIndexByte(s.GetPlatform(), ' ')+1:], "/")
+	return system
+}
 
 // rabbitStatus prints a node's status, with the fields that scripts for rabbitmqctl expect.
 func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) error {
@@ -30,7 +47,7 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 		if err := c.ShowIn(w, ctl.StatusObject(s)); err != nil {
 			return err
 		}
-		return showServices(w, s)
+		return printNodeSections(c, w, s)
 	}
 	n, u, objects := s.GetNode(), s.GetUsage(), s.GetObjects()
 	o := ctl.NodeStatusObject(s)
@@ -39,13 +56,12 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 			o[i].Value = listenerObjects(s)
 		}
 	}
-	system, _, _ := strings.Cut(s.GetPlatform()[strings.LastIndexByte(s.GetPlatform(), ' ')+1:], "/")
 	return c.ShowNodeStatus(w, append(o, output.Object{
 		{Name: "rabbitmq_version", Value: versionOf(c)},
 		{Name: "product_name", Value: "brokerd"},
-		{Name: "product_version", Value: strings.TrimPrefix(n.GetRelease(), "brokerd ")},
+		{Name: "product_version", Value: productVersion(n)},
 		{Name: "is_under_maintenance", Value: maintained(n)},
-		{Name: "os", Value: system},
+		{Name: "os", Value: systemOf(s)},
 		{Name: "uptime", Value: int64(s.GetUptime().AsDuration().Seconds())},
 		{Name: "data_directory", Value: s.GetDataDir()},
 		{Name: "disk_free_limit", Value: u.GetDiskMinFreeBytes()},
@@ -56,26 +72,6 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 			{Name: "connection_count", Value: objects.GetConnections()}, {Name: "queue_count", Value: objects.GetQueues()}}},
 		{Name: "active_plugins", Value: activePlugins(s)},
 	}...))
-}
-
-// showServices prints the lines in which scripts look for a drain, a plugin or a protocol.
-func showServices(w io.Writer, s *adminv1.GetNodeStatusResponse) error {
-	text := fmt.Appendf(nil, "\nIs under maintenance?: %t\n\nEnabled plugins:\n\n", maintained(s.GetNode()))
-	for _, name := range slices.Sorted(slices.Values(activePlugins(s))) {
-		if !lacksListener(name, s) {
-			text = fmt.Appendf(text, " * %s\n", name)
-		}
-	}
-	text = append(text, "\nListeners\n\n"...)
-	for _, l := range s.GetListeners() {
-		host, port := ports.Split(l.GetAddress())
-		protocol := strings.Replace(l.GetProtocol(), "amqps", "amqp/ssl", 1)
-		text = fmt.Appendf(text, "Interface: %s, port: %d, protocol: %s, purpose: %s\n", host, port, protocol, purposeOf(l.GetProtocol()))
-	}
-	if _, err := w.Write(text); err != nil {
-		return ctl.WriteProblem(err)
-	}
-	return nil
 }
 
 func listenerObjects(s *adminv1.GetNodeStatusResponse) []output.Object {
@@ -94,16 +90,12 @@ func rabbitClusterObject(s *adminv1.GetClusterStatusResponse, version string, fo
 	for _, n := range s.GetNodes() {
 		name := ctl.RabbitNodeName(n.GetName())
 		all = append(all, name)
-		if n.GetState() != adminv1.NodeState_NODE_STATE_RUNNING && !maintained(n) {
+		if !runs(n) {
 			continue
 		}
 		running = append(running, name)
 		versions = append(versions, output.Member{Name: name, Value: output.Object{{Name: "rabbitmq_name", Value: "RabbitMQ"}, {Name: "rabbitmq_version", Value: version}}})
-		status := "not under maintenance"
-		if maintained(n) {
-			status = "marked for maintenance"
-		}
-		maintenance = append(maintenance, output.Member{Name: name, Value: status})
+		maintenance = append(maintenance, output.Member{Name: name, Value: maintenanceStatus(n)})
 	}
 	o := append(ctl.ClusterObject(s, format), output.Object{
 		{Name: "running_nodes", Value: running},

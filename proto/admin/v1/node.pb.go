@@ -1379,7 +1379,7 @@ type AdjustNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name or id of the node.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Keys of the configuration that can change while the node runs (log.level, memory.limit, store.min_free), with values as one would
+	// Keys of the configuration that can change while the node runs (the manual marks them as live), with values as one would
 	// write them. The value "configured" stands for the one that the node was started with.
 	Settings map[string]string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Whether new connections of clients are refused. Those there are stay.

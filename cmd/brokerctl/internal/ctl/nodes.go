@@ -233,7 +233,7 @@ var nodesAdjust = Verb{
 	Example: "brokerctl nodes adjust node2 --set log.level=debug\nbrokerctl nodes adjust --set memory.limit=50% --set store.min_free=1GiB --output json",
 	Subject: "node", Optional: true, Args: AtMost(1, "one node"), Complete: CompleteNodes,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.StringArray("set", nil, "key=value, repeatable: log.level, memory.limit or store.min_free")
+		fs.StringArray("set", nil, "key=value, repeatable: log.level, memory.limit, store.min_free or amqp.consumer_timeout")
 		fs.Bool("refuse-clients", false, "refuse new client connections, and keep the open ones")
 	},
 	Run: func(c *Call) error {
