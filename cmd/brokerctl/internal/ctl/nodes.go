@@ -250,11 +250,17 @@ var nodesAdjust = Verb{
 		if err != nil {
 			return err
 		}
-		o := output.Object{}
+		var first, later output.Object // scripts count on the places of the first columns
 		for _, s := range got.GetSettings() {
-			o = append(o, output.Member{Name: s.GetKey(), Value: s.GetValue()})
+			switch m := (output.Member{Name: s.GetKey(), Value: s.GetValue()}); m.Name {
+			case "store.min_free", "memory.limit", "log.level":
+				first = append(first, m)
+			default:
+				later = append(later, m)
+			}
 		}
-		return c.Show(append(o, output.Member{Name: "refuse_clients", Value: got.GetRefuseClients()}))
+		first = append(first, output.Member{Name: "refuse_clients", Value: got.GetRefuseClients()})
+		return c.Show(append(first, later...))
 	},
 }
 
