@@ -40,6 +40,8 @@ func (r *runner) surveyPublishers(ctx context.Context, api *management) {
 	senders, others := make(map[string]*sender), make(map[string]bool)
 	for _, c := range v.clients {
 		switch protocol := c.GetProtocol(); {
+		case c.GetVhost() == "": // RabbitMQ has only counted it
+			others[""] = true
 		case !r.spec.chosen(c.GetVhost()), protocol == "stream":
 		case strings.Contains(protocol, "AMQP 1"):
 			senders[c.GetName()] = cmp.Or(r.senders[c.GetName()], &sender{vhost: c.GetVhost()})
@@ -60,10 +62,11 @@ func (r *runner) surveyPublishers(ctx context.Context, api *management) {
 	}
 	reached, anywhere := v.reachedBy(senders)
 	for n, p := range r.pairs {
+		other := others[n.VHost] || others[""]
 		p.change(func(s *pairState) {
 			backlog := s.queues[there] != nil && s.queues[there].messages > 0
-			guessed := anywhere[n.VHost] && !others[n.VHost] && !backlog // that may be from a publisher that has left
-			s.publishers = publishers{amqp10: reached[n] || guessed || (s.publishers.amqp10 && backlog), others: others[n.VHost]}
+			guessed := anywhere[n.VHost] && !other && !backlog // that may be from a publisher that has left
+			s.publishers = publishers{amqp10: reached[n] || guessed || (s.publishers.amqp10 && backlog), others: other}
 		})
 	}
 }
