@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// ErrAmbiguous refuses to guess which cluster's backup of a series is meant.
-var ErrAmbiguous = errors.New("the series has backups of different clusters")
+// ErrAmbiguous refuses to guess which backup of a series is meant.
+var ErrAmbiguous = errors.New("the series has backups of different clusters or virtual hosts")
 
 // entry is a backup of a series.
 type entry struct {
@@ -37,9 +37,12 @@ func (e *entry) String() string {
 	return fmt.Sprintf("%s (%d messages, of %s)", e.source, e.Messages, e.Created.Format(time.RFC3339))
 }
 
+// covers reports whether e was made of all that belongs to a vhost, or to the cluster for "".
+func (e *entry) covers(vhost string) bool { return e.VHost == "" || e.VHost == vhost }
+
 // replacedBy reports whether a later backup makes e dispensable.
 func (e *entry) replacedBy(later *entry) bool {
-	if later.err != nil || (later.Incomplete && !e.Incomplete) {
+	if later.err != nil || !later.covers(e.VHost) || (later.Incomplete && !e.Incomplete) {
 		return false
 	}
 	blank := !e.Origin.known() && e.Messages == 0
@@ -68,17 +71,21 @@ type Choice struct {
 	// Target returns the cluster that the backup is restored into. It is nil for any other use.
 	Target func() (Origin, error)
 	Full   bool         // the restore is of the whole cluster
+	VHost  string       // the only one that is needed, or ""
 	Warn   func(string) // explains a choice that is not obvious; may be nil
 }
 
 // among chooses one of at least one backup, which are in the order of their creation.
 func (c Choice) among(sources []Source) (Source, error) {
-	list := readEntries(sources)
+	list, err := c.covering(readEntries(sources))
+	if err != nil {
+		return nil, err
+	}
 	latest := list[len(list)-1]
 	if latest.err != nil { // its reader reports that
 		return latest.source, nil
 	}
-	latest, err := c.ofCluster(latest, list)
+	latest, err = c.ofCluster(latest, list)
 	if err != nil {
 		return nil, err
 	}
@@ -92,6 +99,25 @@ func (c Choice) among(sources []Source) (Source, error) {
 		}
 	}
 	return latest.source, nil
+}
+
+// covering leaves out the backups of single vhosts that lack something which is needed. A series that
+// has no others stands for its vhost.
+func (c Choice) covering(all []*entry) ([]*entry, error) {
+	list := slices.DeleteFunc(slices.Clone(all), func(e *entry) bool { return e.err == nil && !e.covers(c.VHost) })
+	latest := all[len(all)-1]
+	if slices.ContainsFunc(list, func(e *entry) bool { return e.err == nil }) {
+		if list[len(list)-1] != latest {
+			c.warn("%s has only vhost '%s', and is passed over", latest, latest.VHost)
+		}
+		return list, nil
+	}
+	other := slices.IndexFunc(all, func(e *entry) bool { return e.err == nil && e.VHost != latest.VHost })
+	if c.Full && latest.err == nil && other >= 0 {
+		return nil, fmt.Errorf("%w: none is of the whole cluster, so choose one with --vhost, such as '%s' or '%s'",
+			ErrAmbiguous, all[other].VHost, latest.VHost)
+	}
+	return all, nil
 }
 
 // ofCluster returns the latest backup of the cluster that is meant.

@@ -74,3 +74,40 @@ func TestSeriesKnowsItsClusters(t *testing.T) {
 		}
 	}
 }
+
+func TestSeriesKnowsItsVHosts(t *testing.T) {
+	t.Parallel()
+	const refused = -1
+	of := func(vhost string) Info { return Info{Origin: Origin{Cluster: "a"}, VHost: vhost} }
+	full, shop, billing := of(""), of("shop"), of("billing")
+	for name, test := range map[string]struct {
+		backups         []Info
+		forAll, forShop int
+		kept            []int // of two
+	}{
+		"one in between":     {[]Info{full, shop, full}, 2, 2, []int{0, 1, 2}},
+		"many at the end":    {[]Info{full, full, shop, shop, shop}, 1, 4, []int{0, 1, 3, 4}},
+		"replaced by all":    {[]Info{shop, full, full}, 2, 2, []int{1, 2}},
+		"another vhost":      {[]Info{full, shop, billing, billing, billing}, 0, 1, []int{0, 1, 3, 4}},
+		"only one vhost":     {[]Info{shop, shop, shop}, 2, 2, []int{1, 2}},
+		"only single vhosts": {[]Info{shop, billing}, refused, 0, []int{0, 1}},
+	} {
+		s := nightly(t, test.backups)
+		for choice, want := range map[*Choice]int{{Full: true}: test.forAll, {VHost: "shop"}: test.forShop} {
+			got, err := s.Choose(*choice)
+			if chosen := slices.Index(s.sources(), got); chosen != want || errors.Is(err, ErrAmbiguous) != (want == refused) {
+				t.Errorf("%s, for vhost %q: got backup %d and %v, want %d", name, choice.VHost, chosen, err, want)
+			}
+		}
+		testmust.Succeed(t, s.Prune(2, func(w string) { t.Errorf("%s: %s", name, w) }))
+		var kept []int
+		for i, e := range readEntries(s.sources()) {
+			if e.err == nil {
+				kept = append(kept, i)
+			}
+		}
+		if !slices.Equal(kept, test.kept) {
+			t.Errorf("%s: the backups %v stay, want %v", name, kept, test.kept)
+		}
+	}
+}

@@ -101,7 +101,8 @@ func (s *Series) Choose(c Choice) (Source, error) {
 	return c.among(s.sources())
 }
 
-// Prune deletes all but the last n backups, as far as it can. It spares the last backup of each cluster
+// Prune deletes all but the last n backups, as far as it can. Those of a vhost count apart from those
+// of the cluster, and never displace them. It spares the last backup of each cluster
 // and the last complete one, and tells warn of those. Call it only once the backup of Next is finished.
 // One that is deleted in part counts as unfinished, and is left to Sweep.
 func (s *Series) Prune(n int, warn func(string)) (failures error) {
@@ -111,8 +112,9 @@ func (s *Series) Prune(n int, warn func(string)) (failures error) {
 		warn(fmt.Sprintf("%s is of another cluster, and this one was not restored from it: "+
 			"restore it, or move that cluster's backups out of the series", rival))
 	}
-	for i, old := range list[:max(len(list)-n, 0)] {
+	for i, old := range list[:firstKept(list, n)] {
 		switch {
+		case !newest.covers(old.VHost):
 		case errors.Is(old.err, ErrDamaged), old.err == nil && slices.ContainsFunc(list[i+1:], old.replacedBy):
 			failures = errors.Join(failures, s.folder.Sub(s.names[i]).Remove(sumsFile))
 		case errors.Is(old.err, fs.ErrNotExist): // another run has deleted it
@@ -125,4 +127,17 @@ func (s *Series) Prune(n int, warn func(string)) (failures error) {
 		}
 	}
 	return failures
+}
+
+// firstKept returns the index of the nth last backup that is of the same vhost as the last, or 0.
+func firstKept(list []*entry, n int) int {
+	for i, e := range slices.Backward(list) {
+		if e.VHost == list[len(list)-1].VHost {
+			n--
+		}
+		if n <= 0 {
+			return i
+		}
+	}
+	return 0
 }
