@@ -1,16 +1,11 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"sync"
 	"time"
-	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -23,13 +18,11 @@ import (
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/shell"
-	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -40,6 +33,7 @@ type backupService struct {
 	peers       *peers
 	definitions *definitionService
 	pair        *standby.Service
+	loss        *lossService
 	turns       backupTurns
 }
 
@@ -63,7 +57,7 @@ func (svc *backupService) ListBackup(r *adminv1.ListBackupRequest, stream grpc.S
 			shell.Offer(svc.broker.ClusterID(), "doctor"))
 	}
 	d := definitions.Export(s, r.GetVhost())
-	first := &adminv1.ListBackupResponse{ClusterId: svc.broker.LastingID()}
+	first := &adminv1.ListBackupResponse{ClusterId: svc.broker.LastingID(), Check: leftOutOfBackup(s, r.GetVhost())}
 	if restored := history.Restored(s); !restored.IsZero() {
 		first.RestoreTime = timestamppb.New(restored)
 	}
@@ -134,8 +128,7 @@ func (svc *backupService) backupQueues(s *meta.State, vhost string, exchangeKeys
 	rank = make(map[*meta.Queue]int)
 	for q := range s.AllQueues() {
 		wanted := (vhost == "" || q.VHost == vhost) && (exchangeKeys || q.Role() != meta.RoleDeduplication)
-		nameable := utf8.ValidString(q.Name) && utf8.ValidString(q.VHost) // in JSON
-		if !wanted || !nameable || !q.Lasts(meta.ThroughBackup) {
+		if !wanted || !nameable(q) || !q.Lasts(meta.ThroughBackup) {
 			continue
 		}
 		_, store := q.StoreOf()
@@ -285,271 +278,4 @@ func (w *blockWriter) flush() error {
 		}
 	}
 	return nil
-}
-
-// RestoreQueue runs on the queue's leader.
-func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse]) error {
-	ctx := stream.Context()
-	first, err := stream.Recv()
-	if err != nil {
-		return err
-	}
-	q := svc.broker.State().AnyQueue(first.GetVhost(), first.GetName())
-	if id := first.GetQueueId(); id != 0 && (q == nil || q.ID != id) {
-		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
-	}
-	if first.GetName() == meta.MQTTStore {
-		return svc.restoreRetained(ctx, &requestReader{next: first, receive: stream.Recv}, stream.SendAndClose)
-	}
-	if q == nil {
-		return status.Errorf(codes.NotFound, "no queue '%s' in vhost '%s'", first.GetName(), first.GetVhost())
-	}
-	if q.IsStream() {
-		n, err := svc.restoreStream(ctx, q, &requestReader{next: first, receive: stream.Recv})
-		if err != nil {
-			return err
-		}
-		return stream.SendAndClose(&adminv1.RestoreQueueResponse{Messages: n})
-	}
-	if first.GetStream() != nil {
-		return violation("stream", "want none for a %s queue", q.Type)
-	}
-	engine, conn, err := svc.peers.engineFor(ctx, q)
-	if err != nil {
-		return err
-	}
-	if conn != nil {
-		to, err := adminv1.NewBackupServiceClient(conn).RestoreQueue(svc.peers.forPeer(ctx))
-		if err != nil {
-			return err
-		}
-		// after io.EOF, CloseAndRecv returns the cause
-		if err = to.Send(first); err == nil {
-			err = paging.Each(stream.Recv, to.Send)
-		}
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
-		}
-		answer, err := to.CloseAndRecv()
-		if err != nil {
-			return err
-		}
-		return stream.SendAndClose(answer)
-	}
-	if age := time.Duration(first.GetUndoGuardSeconds()) * time.Second; age > 0 {
-		if err := svc.broker.Undo().Guards().Protect(ctx, q, age); err != nil {
-			return toStatus(err)
-		}
-	}
-	answer := &adminv1.RestoreQueueResponse{}
-	if len(first.GetKeys()) > 0 {
-		answer.Keys, err = svc.restoreKeys(engine, first, stream.Recv)
-	} else {
-		answer.Messages, err = svc.restoreQueue(ctx, engine, first, stream.Recv)
-		answer.OverLimit = engine.Restorer().OverLimit()
-	}
-	if engine.Deleted() || svc.broker.State().QueueByID(q.ID) == nil {
-		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
-	}
-	if err != nil {
-		return toStatus(err)
-	}
-	return stream.SendAndClose(answer)
-}
-
-// restoring is one call of RestoreQueue at the node that leads the queue.
-type restoring struct {
-	engine  *queue.Queue
-	shift   int64 // milliseconds since the messages were saved
-	began   int64 // Unix milliseconds
-	parts   requestReader
-	receipt *queue.Receipt
-	flow    restoreFlow
-	count   uint64
-
-	keysFollow bool
-}
-
-// requestReader reads the blocks of successive requests as one byte stream.
-type requestReader struct {
-	next    *adminv1.RestoreQueueRequest // not read yet
-	receive func() (*adminv1.RestoreQueueRequest, error)
-	data    []byte
-	past    queue.SavedRun // delivery history of the current block
-}
-
-func (r *requestReader) Read(b []byte) (int, error) {
-	for len(r.data) == 0 {
-		m := r.next
-		if r.next = nil; m == nil {
-			var err error
-			if m, err = r.receive(); err != nil {
-				return 0, err
-			}
-		}
-		if p := m.GetPast(); p != nil {
-			if p.GetDeathReason() > uint32(deadletter.DeliveryLimit) {
-				return 0, status.Errorf(codes.InvalidArgument, "unknown death_reason %d", p.GetDeathReason())
-			}
-			r.past = queue.SavedRun{Redelivered: p.GetRedelivered(), Failures: p.GetFailures(), Returns: p.GetReturns(), RetryDelay: p.GetRetryDelayMs(),
-				Reason: deadletter.Reason(p.GetDeathReason()), Order: p.GetDeathOrder(), Correction: p.GetCorrection()}
-		}
-		r.data = m.GetBlocks()
-	}
-	n := copy(b, r.data)
-	r.data = r.data[n:]
-	return n, nil
-}
-
-func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest,
-	receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
-	defer keepUsed(engine)()
-	endTurn, err := svc.turns.restoring.take(ctx)
-	if err != nil {
-		return 0, err
-	}
-	defer endTurn()
-	if err := svc.checkUnfinished(first); err != nil {
-		return 0, err
-	}
-	r := &restoring{engine: engine, shift: svc.ageOf(first), began: svc.broker.Cluster().Clock().Time().UnixMilli(), keysFollow: first.GetKeysFollow(),
-		parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
-	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
-	r.receipt = queue.NewReceipt(1, 1)
-	r.receipt.Add() // for End
-	engine.Restorer().Begin(&r.receipt.Batch)
-	end := sync.OnceFunc(func() {
-		engine.Restorer().End(func(err error) {
-			if err != nil {
-				r.receipt.SetUnstored()
-			}
-			r.receipt.Done()
-		})
-	})
-	defer end() // the dead letters of a failed restore must leave, too
-	for blocks := backup.NewBlocks(&r.parts); ; {
-		h, records, err := svc.nextBlock(ctx, blocks)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err == nil {
-			err = r.restore(ctx, h.Count, bytes.Clone(records)) // the queue keeps them
-		}
-		if err != nil {
-			return 0, err
-		}
-	}
-	end()
-	switch r.receipt.WaitAndVerify(ctx.Done(), engine) {
-	case queue.Stored:
-		return r.count, nil
-	case queue.Refused:
-		return 0, status.Error(codes.Aborted, "the queue has refused messages")
-	}
-	return 0, cmp.Or(ctx.Err(), status.Error(codes.Unavailable, "the queue could not store all messages"))
-}
-
-// nextBlock reads a block to restore, and prepares the cluster for its records.
-func (svc *backupService) nextBlock(ctx context.Context, blocks *backup.Blocks) (block.Header, []byte, error) {
-	_, h, records, err := blocks.Next()
-	if errors.Is(err, backup.ErrDamaged) {
-		err = status.Error(codes.InvalidArgument, err.Error())
-	}
-	if err == nil && block.HasEnvelopes(records) {
-		err = svc.broker.EnableEnvelopes(ctx)
-	}
-	return h, records, err
-}
-
-// touchPause is how often a queue that is being filled counts as used.
-const touchPause = 100 * time.Millisecond
-
-// keepUsed keeps a queue from expiring until stop is called, however slowly messages come.
-func keepUsed(engine *queue.Queue) (stop func()) {
-	engine.Touch()
-	ctx, cancel := context.WithCancel(context.Background())
-	var touching sync.WaitGroup
-	touching.Go(func() {
-		for tasks.Sleep(ctx, touchPause) {
-			engine.Touch()
-		}
-	})
-	return func() {
-		cancel()
-		touching.Wait()
-	}
-}
-
-// restore publishes the records of a block to the queue.
-func (r *restoring) restore(ctx context.Context, count uint32, records []byte) error {
-	p := &queue.Publication{}
-	for range count {
-		// A backup that a wrong clock has dated too early would put the arrival into the future.
-		block.ShiftTimes(records, min(r.shift, r.began-block.ArrivedOf(records)))
-		var m block.Record
-		n, err := block.Parse(records, nil, &m)
-		if err != nil {
-			return status.Error(codes.InvalidArgument, err.Error())
-		}
-		records = records[n:]
-		if !p.Block.Fits(&m) {
-			if err := r.publish(ctx, p); err != nil {
-				return err
-			}
-			p = &queue.Publication{}
-		}
-		p.Block.Append(&m)
-	}
-	if p.Block.Count == 0 {
-		return nil
-	}
-	return r.publish(ctx, p)
-}
-
-func (r *restoring) publish(ctx context.Context, p *queue.Publication) error {
-	if err := r.flow.take(ctx, p.Block.Size()); err != nil {
-		return err
-	}
-	r.count += uint64(p.Block.Count)
-	p.Flow = &r.flow
-	r.engine.Restorer().Add(r.receipt.Track(p), r.parts.past, r.keysFollow)
-	return nil
-}
-
-// restoreBudget bounds the bytes in flight to a queue. One block may exceed it.
-const restoreBudget = 8 << 20
-
-// restoreFlow is the queue.Flow of a restore.
-type restoreFlow struct {
-	mu    sync.Mutex
-	taken int
-	freed chan struct{}
-}
-
-func (f *restoreFlow) Done(n int) {
-	f.mu.Lock()
-	f.taken -= n
-	f.mu.Unlock()
-	tasks.Signal(f.freed)
-}
-
-// Behind is a no-op: a restore does not wait for consumers.
-func (f *restoreFlow) Behind(bool) {}
-
-// take waits for room in the budget, and reserves n bytes.
-func (f *restoreFlow) take(ctx context.Context, n int) error {
-	for {
-		f.mu.Lock()
-		if f.taken < restoreBudget {
-			f.taken += n
-			f.mu.Unlock()
-			return nil
-		}
-		f.mu.Unlock()
-		select {
-		case <-f.freed:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }

@@ -32,9 +32,11 @@ const (
 type backupTurns struct {
 	listing, saving, restoring turnstile
 	beginning                  turnstile // one at a time, because a refused restore thaws the queues
+	appending                  turnstile // one at a time, so that a repeated call waits for the interrupted one
 }
 
 func newBackupTurns(memoryLimit int64) backupTurns {
 	n := min(max(memoryLimit/memoryPerTransfer, 1), maxTransfers)
-	return backupTurns{listing: make(turnstile, n), saving: make(turnstile, n), restoring: make(turnstile, n), beginning: make(turnstile, 1)}
+	return backupTurns{listing: make(turnstile, n), saving: make(turnstile, n), restoring: make(turnstile, n),
+		beginning: make(turnstile, 1), appending: make(turnstile, 1)}
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/admin/backup/history"
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -81,6 +82,25 @@ func (svc *backupService) FinishRestore(ctx context.Context, r *adminv1.FinishRe
 		}
 		out.Warnings = imported.GetPlan().GetWarnings()
 	}
-	// The import may have ended the caller's rights.
-	return out, toStatus(svc.broker.Admin().Thaw(context.WithoutCancel(actor(ctx)), cluster.UnfinishedRestore{VHost: r.GetVhost()}))
+	ctx = context.WithoutCancel(ctx) // the import may have ended the caller's rights
+	var report check.Report
+	svc.checkDefinitions(ctx, &report, "", r.GetDefinitions())
+	out.Check = report.Proto()
+	s, restore := svc.broker.State(), cluster.UnfinishedRestore{VHost: r.GetVhost()}
+	if begun, ok := cluster.UnfinishedRestores(s)[restore.Parameter()]; ok {
+		done := history.Restore{Source: begun.Source, VHost: s.VHostIdentity(r.GetVhost()), Finished: true}
+		if err := svc.noteRestore(ctx, done); err != nil {
+			return nil, err
+		}
+	}
+	return out, toStatus(svc.broker.Admin().Thaw(actor(ctx), restore))
+}
+
+// noteRestore stores r, and forgets the restores whose targets are gone.
+func (svc *backupService) noteRestore(ctx context.Context, r history.Restore) error {
+	for _, forget := range history.ForgetRestores(svc.broker.State(), time.Now()) {
+		_ = svc.note(ctx, forget) // another call may have been faster, and the next one tries again
+	}
+	r.At = time.Now()
+	return svc.note(ctx, r.Store())
 }

@@ -204,6 +204,8 @@ var rules = map[string]rule{
 	prefix + "BackupService/FinishRestore": {tag: administrator, change: true},
 	prefix + "BackupService/RestoreQueue":  {tag: administrator, change: true},
 
+	prefix + "BackupService/CheckRestore":           {tag: administrator},
+	prefix + "BackupService/BeginQueueRestore":      {tag: administrator, change: true},
 	prefix + "BackupService/RestoreFormerArguments": {tag: administrator, change: true},
 
 	prefix + "DiagnosticService/CollectSupport": {tag: administrator, change: true}, // it leaves a record

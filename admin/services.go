@@ -58,7 +58,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	dep := &departures{broker: o.Broker, amqp: o.AMQP, log: o.Logger, members: &s.member}
 
 	s.alteration = alterationService{broker: o.Broker, peers: others, previews: &s.preview}
-	s.backup = backupService{broker: o.Broker, peers: others, definitions: &s.definition, pair: o.Standby,
+	s.backup = backupService{broker: o.Broker, peers: others, definitions: &s.definition, pair: o.Standby, loss: &s.loss,
 		turns: newBackupTurns(o.Standby.Memory())}
 	s.binding = bindingService{broker: o.Broker}
 	s.channel = channelService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, peers: others}

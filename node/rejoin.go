@@ -23,6 +23,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/datadir"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -70,6 +71,8 @@ type Rejoined struct {
 	Kept, Backup string
 	// Restored counts what is in the cluster now.
 	Restored backup.Progress
+	// Check has what the cluster lacks of that all the same. It is only in Backup.
+	Check *adminv1.Check
 	// Left are the queues whose saved messages are only in Backup. The cluster has its own copy of
 	// each, and nobody can tell which of the messages that one has delivered.
 	Left []*backup.Queue

@@ -188,7 +188,7 @@ func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *back
 	}
 	tell("Restoring the messages.")
 	s.Now = n.broker.Cluster().Clock().Time() // alone, the node had only its system clock
-	if out.Restored, err = b.Merge(ctx, conn, s, tell); err != nil {
+	if out.Restored, out.Check, err = b.Merge(ctx, conn, s, tell); err != nil {
 		return err
 	}
 	tell("The messages are restored.")

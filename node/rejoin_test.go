@@ -15,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/raftfork"
@@ -116,6 +117,7 @@ func TestForkAndRejoin(t *testing.T) {
 		defer cancel()
 		r, err := Rejoin(ctx, cfg, log, func(line string) { t.Log(line) })
 		noError(t, err)
+		noError(t, check.Err(r.Check))
 		if r.Restored.Messages != 15 || len(r.Deleted) != 1 || r.Deleted[0].Name != "paid" || !r.OwnRoutes || len(r.Left) != 1 || r.Left[0].Name != "q" {
 			t.Errorf("restored %+v, left %+v, deleted %+v", r.Restored, r.Left, r.Deleted)
 		}
@@ -160,20 +162,18 @@ func TestRejoinSparesASuccessor(t *testing.T) {
 		cfg, log := q.Nodes[0].Offline()
 		ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
 		defer cancel()
-		told := false
-		_, err := Rejoin(ctx, cfg, log, func(line string) {
+		r, err := Rejoin(ctx, cfg, log, func(line string) {
 			if strings.HasPrefix(line, "Restoring") {
 				orPanic(ch.QueueDelete("mail", false, false, false))
 				ch.declare("mail", nil)
 				time.Sleep(time.Second) // the rejoining node applies both changes
 			}
-			told = told || strings.Contains(line, "'mail' in vhost '/' is gone") && strings.HasSuffix(line, "still in the backup")
 		})
 		noError(t, err)
 		q.start(0)
 		ch.holdsExactly(t, "mail")
-		if !told {
-			t.Error("the rejoin does not say that it has left out the queue")
+		if err := check.Err(r.Check); err == nil || !strings.Contains(err.Error(), "'mail' in vhost '/' is gone") {
+			t.Errorf("the rejoin does not fail for the queue that it has left out: %v", err)
 		}
 	})
 }

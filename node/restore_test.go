@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
@@ -102,9 +103,11 @@ func TestRestoreAgain(t *testing.T) {
 		if n := orPanic(ch.QueueDeclarePassive("log", true, false, false, false, nil)).Messages; n != 2 {
 			t.Errorf("the stream has %d messages, want 2", n)
 		}
-		if _, err := b.Restore(t.Context(), c.Nodes[0].Admin(), backup.RestoreOptions{}); !errors.Is(err, backup.ErrNotEmpty) {
-			t.Errorf("a finished restore is repeated: %v", err)
+		if _, err := b.Restore(t.Context(), c.Nodes[0].Admin(), backup.RestoreOptions{}); !errors.Is(err, check.ErrFailed) ||
+			!strings.Contains(err.Error(), "brief") || strings.Contains(err.Error(), "work") {
+			t.Errorf("a finished restore is repeated: got %v, want only the queue that has expired", err)
 		}
+		ch.holdsExactly(t, "work")
 
 		for queues := range 2 {
 			interrupt(backup.RestoreOptions{VHost: "/", As: "copy"}, queues+1)

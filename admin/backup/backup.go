@@ -64,6 +64,9 @@ type Info struct {
 	LoadedDefinitions string `json:"loaded_definitions,omitempty"`
 	// Rabbit43 says that the amqp.version of the node that was asked was 4.3 or later.
 	Rabbit43 bool `json:"rabbitmq_4_3,omitempty"`
+
+	// Check is set only in the result of a creation. A backup with failures is saved, but lacks something.
+	Check *adminv1.Check `json:"-"`
 }
 
 // Settings are the properties of a vhost.

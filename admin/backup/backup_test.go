@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -197,7 +198,8 @@ func (c *emptyCluster) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.Re
 	return stream.SendAndClose(&adminv1.RestoreQueueResponse{Messages: n})
 }
 
-// TestRestoreWithoutQueue restores two queues of which one expires meanwhile.
+// TestRestoreWithoutQueue restores two queues of which one expires meanwhile, into a release that can
+// neither freeze nor compare them.
 func TestRestoreWithoutQueue(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backup")
 	n := &fakeNode{names: []string{"brief", "q"}}
@@ -215,7 +217,8 @@ func TestRestoreWithoutQueue(t *testing.T) {
 		adminv1.RegisterQueueServiceServer(r, c)
 		adminv1.RegisterDefinitionServiceServer(r, c)
 	}), RestoreOptions{Warn: func(w string) { warnings = append(warnings, w) }})
-	if err != nil || done.Queues != 1 || done.Messages != 3 || len(warnings) != 1 || !strings.Contains(warnings[0], "brief") {
+	if !errors.Is(err, check.ErrFailed) || !strings.Contains(err.Error(), "brief") || done.Queues != 1 || done.Messages != 3 ||
+		len(warnings) != 1 || !strings.Contains(warnings[0], "earlier release") {
 		t.Errorf("%+v, %q, %v", done, warnings, err)
 	}
 }

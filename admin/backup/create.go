@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -41,7 +42,8 @@ type CreateOptions struct {
 type Progress struct {
 	Queues, Total int // done and total, as CountQueues counts them
 	Messages      uint64
-	Bytes         int64 // of messages, including overhead
+	Earlier       uint64 // those of Messages that an earlier run had restored
+	Bytes         int64  // of messages, including overhead
 }
 
 // fileSize is the size in bytes at which a message file is full.
@@ -66,6 +68,7 @@ type creation struct {
 	progress Progress
 	patience time.Duration // for the next queue that is unavailable
 	copied   time.Time     // the instant of a standby's copy; zero for a cluster that serves
+	report   check.Report
 }
 
 // Create is CreateIn for a directory.
@@ -74,7 +77,7 @@ func Create(ctx context.Context, conn grpc.ClientConnInterface, dir string, o Cr
 }
 
 // CreateIn writes a backup to a folder, which must be empty, missing, or hold an unfinished backup.
-// On error it tries to remove the folder.
+// It then reads all of it back. It tries to remove a backup that has failed or is damaged.
 func CreateIn(ctx context.Context, conn grpc.ClientConnInterface, to Folder, o CreateOptions) (Info, error) {
 	if err := clearLeftover(to, o.Warn); err != nil {
 		return Info{}, err
@@ -84,8 +87,24 @@ func CreateIn(ctx context.Context, conn grpc.ClientConnInterface, to Folder, o C
 		if names, err := to.List(); err == nil && !slices.Contains(names, sumsFile) { // another backup may have finished there
 			_ = to.Remove(sumsFile) // the next run deletes what stays
 		}
+		return info, err
 	}
-	return info, err
+	return info, readBack(ctx, to)
+}
+
+// readBack verifies a new backup as a restore would. A damaged one must not count in a series.
+func readBack(ctx context.Context, from Folder) error {
+	b, err := OpenIn(from)
+	if err == nil {
+		err = b.Verify(ctx, func(int, int) {})
+	}
+	if errors.Is(err, ErrDamaged) {
+		err = errors.Join(err, from.Remove(sumsFile))
+	}
+	if err != nil {
+		return fmt.Errorf("the new backup cannot be read back: %w", err)
+	}
+	return nil
 }
 
 func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o CreateOptions) (Info, error) {
@@ -107,6 +126,7 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 	}
 	c.index.abandon()
 	c.messages.abandon()
+	c.info.Check = c.report.Proto()
 	return c.info, err
 }
 
@@ -166,6 +186,10 @@ func (c *creation) run(ctx context.Context) error {
 			c.info.Queues++
 			c.info.Messages += saved.Messages
 			c.info.Lost += saved.Lost
+			if saved.Lost > 0 {
+				c.report.Failf("the backup is saved, but lacks %d messages of %v, which is damaged in the cluster",
+					saved.Lost, check.Queue(saved.VHost, saved.Name))
+			}
 			if err := lines.Encode(saved); err != nil {
 				return err
 			}
@@ -283,6 +307,7 @@ func (c *creation) list(ctx context.Context) (definitions []byte, queues []*admi
 		}
 		c.info.LoadedDefinitions = cmp.Or(c.info.LoadedDefinitions, part.GetLoadedDefinitions())
 		c.info.Origin.learn(part)
+		c.report.Add(part.GetCheck())
 		definitions = append(definitions, part.GetDefinitions()...)
 		queues = append(queues, part.GetQueues()...)
 		if saved := part.GetFormer(); saved != nil {

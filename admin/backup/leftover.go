@@ -28,6 +28,9 @@ func clearLeftover(folder Folder, warn func(string)) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
+	if slices.Contains(names, sumsFile) { // its messages are of another time, so it is no success of this run
+		return fmt.Errorf("%s is not empty: it has a finished backup, which backup verify checks; name a directory that is not there", folder)
+	}
 	foreign := func(name string) bool {
 		temporary := name != sumsFile && strings.HasPrefix(name, sumsFile)
 		return !temporary && !slices.Contains([]string{messagesDir, queuesFile, definitionsFile, formerFile, infoFile}, name)

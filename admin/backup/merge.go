@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -29,8 +30,9 @@ type Selection struct {
 }
 
 // Merge restores a part of a verified backup of a whole cluster into a cluster that is in use. The
-// messages replace those of a frozen queue, and follow those of any other.
-func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, s *Selection, warn func(string)) (Progress, error) {
+// messages replace those of a frozen queue, and follow those of any other. The Check has what is missing
+// although no repetition would mend it.
+func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, s *Selection, warn func(string)) (Progress, *adminv1.Check, error) {
 	r := &restoration{backup: b, conn: conn, opts: RestoreOptions{Warn: warn}, pace: pacer(ctx, 0), merged: s}
 	data, err := s.definitions()
 	if err == nil {
@@ -39,10 +41,18 @@ func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, s *Se
 	if err == nil {
 		err = r.restoreFormer(ctx, s.selects)
 	}
+	filled := func(q *Queue) bool { return s.Filled[q.ID] }
 	if err == nil {
-		err = r.fillInOrder(ctx, func(q *Queue) bool { return s.Filled[q.ID] })
+		err = r.fillInOrder(ctx, filled)
 	}
-	return r.progress, err
+	refill := false
+	if err == nil {
+		refill, err = r.compare(ctx, data, filled)
+	}
+	if refill && err == nil {
+		err = check.Err(r.report.Proto())
+	}
+	return r.progress, r.report.Proto(), err
 }
 
 func (s *Selection) declares(vhost, queue string) bool {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/amqp/block"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -43,11 +44,18 @@ type restoration struct {
 	// merged is nil unless the cluster is in use.
 	merged  *Selection
 	queueAs string // the name for the only queue of RestoreQueue
+	source  string // identifies what is restored; see adminv1.BeginRestoreRequest
+
+	repeated, finished bool   // an earlier run has begun this restore, and has finished it
+	conflicts          bool   // the cluster has refused a definition, which no repetition mends
+	imported           []byte // the definitions besides people
+	report             check.Report
 }
 
 // Restore restores a verified backup: first definitions, then messages, and users last, because the
 // caller's own password may change. TTLs and delays resume from each queue's snapshot. The queues
-// are frozen meanwhile, and after a failure the same restore can be run again.
+// are frozen meanwhile, and after a failure the same restore can be run again. It ends by comparing the
+// cluster with the backup, and does only that if it has finished before. Errors include check.ErrFailed.
 func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o RestoreOptions) (Progress, error) {
 	o.VHost = cmp.Or(o.VHost, b.Info.VHost)
 	if o.As = cmp.Or(o.As, o.VHost); o.VHost == "" {
@@ -55,36 +63,45 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 	}
 	r := &restoration{backup: b, conn: conn, opts: o, pace: pacer(ctx, o.Rate)}
 	err := r.define(ctx)
-	if err != nil && !r.frozen {
+	switch {
+	case err != nil && (!r.frozen || r.finished):
 		return r.progress, err
-	} else if err == nil {
+	case r.finished:
+		err = r.compareAgain(ctx)
+		return r.progress, err
+	case err == nil:
 		err = r.fillInOrder(ctx, func(q *Queue) bool { return q.Stream == nil })
+	}
+	if err == nil {
+		err = r.compareFilled(ctx)
 	}
 	if err == nil {
 		err = r.chooseBehaviour(ctx)
 	}
 	err = r.finish(ctx, err)
-	return r.progress, err
+	return r.progress, cmp.Or(err, check.Err(r.report.Proto()))
 }
 
 // begin checks that the target is unused, or holds an earlier attempt of this restore.
-func (r *restoration) begin(ctx context.Context) (repeated bool, _ error) {
-	source := "backup " + r.backup.Info.ID
+func (r *restoration) begin(ctx context.Context) error {
+	r.source = "backup " + r.backup.Info.ID
 	if r.opts.VHost != "" {
-		source = fmt.Sprintf("vhost '%s' of %s", r.opts.VHost, source)
+		r.source = fmt.Sprintf("vhost '%s' of %s", r.opts.VHost, r.source)
 	}
-	request := &adminv1.BeginRestoreRequest{Vhost: r.opts.As, Source: source, LoadedDefinitions: r.backup.Info.LoadedDefinitions}
+	request := &adminv1.BeginRestoreRequest{Vhost: r.opts.As, Source: r.source, LoadedDefinitions: r.backup.Info.LoadedDefinitions}
 	answer, err := adminv1.NewBackupServiceClient(r.conn).BeginRestore(ctx, request)
 	switch code := status.Code(err); {
 	case code == codes.Unimplemented && r.opts.VHost == "":
-		return false, r.checkEmpty(ctx)
+		return r.checkEmpty(ctx)
 	case code == codes.Unimplemented:
-		return false, nil
+		return nil
+	case (code == codes.FailedPrecondition || code == codes.AlreadyExists) && r.finishedBefore(ctx):
+		r.finished, err = true, nil
 	case code == codes.FailedPrecondition:
-		return false, fmt.Errorf("%w: %s", ErrNotEmpty, status.Convert(err).Message())
+		return fmt.Errorf("%w: %s", ErrNotEmpty, status.Convert(err).Message())
 	}
-	r.frozen = err == nil
-	return answer.GetRepeated(), err
+	r.frozen, r.repeated = err == nil, answer.GetRepeated()
+	return err
 }
 
 // finish restores the users and lets the queues run. err is the outcome so far.
@@ -96,6 +113,7 @@ func (r *restoration) finish(ctx context.Context, err error) error {
 		for _, w := range answer.GetWarnings() {
 			r.warn(w)
 		}
+		r.report.Add(answer.GetCheck())
 	} else if !r.frozen && r.people != nil { // also if messages are missing, because there is no second try
 		if failed := r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: r.people}); failed != nil {
 			err = errors.Join(err, fmt.Errorf("users and permissions are missing, import them from %s: %w", definitionsFile, failed))
@@ -140,7 +158,8 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 			if status.Code(err) == codes.NotFound { // expired or deleted
 				r.progress = before
 				r.progress.Total -= countQueue(q.Name)
-				r.warn(fmt.Sprintf("queue '%s' in vhost '%s' is gone again, and its %d messages with it; they are still in the backup", q.Name, q.VHost, q.Messages))
+				r.report.Failf("%v is gone again, and its %d messages with it; they are still in the backup",
+					check.Queue(r.request(q).GetVhost(), q.Name), q.Messages)
 				return nil
 			}
 			if err != nil {
@@ -199,7 +218,7 @@ func (r *restoration) define(ctx context.Context) error {
 	// A restored copy must not take messages from the brokers that the original was linked to.
 	request := &adminv1.ImportDefinitionsRequest{File: definitionsFile, SpreadLeaders: true, HoldBackLinks: new(true)}
 	if r.opts.VHost == "" {
-		if _, err := r.begin(ctx); err != nil {
+		if err := r.begin(ctx); err != nil {
 			return err
 		}
 		if data, r.people, err = withoutUsers(data); err != nil {
@@ -221,14 +240,16 @@ func (r *restoration) define(ctx context.Context) error {
 			}
 		}
 		v.Name, request.Vhost = r.opts.As, r.opts.As
-		repeated, err := r.begin(ctx)
-		if err != nil {
+		if err := r.begin(ctx); err != nil {
 			return err
 		}
-		_, err = adminv1.NewVHostServiceClient(r.conn).PutVHost(ctx, &adminv1.PutVHostRequest{Vhost: v, Mode: adminv1.PutMode_PUT_MODE_CREATE})
-		if err != nil && (!repeated || status.Code(err) != codes.AlreadyExists) {
+		if err := r.createVHost(ctx, v); err != nil {
 			return err
 		}
+	}
+	r.imported = data
+	if r.finished {
+		return nil
 	}
 	r.compareVersions(ctx)
 	if err := r.behave(ctx); err != nil {
@@ -244,6 +265,18 @@ func (r *restoration) define(ctx context.Context) error {
 	return r.restoreFormer(ctx, func(*adminv1.SavedFormerArguments) bool { return true })
 }
 
+// createVHost accepts the vhost of an earlier run.
+func (r *restoration) createVHost(ctx context.Context, v *adminv1.VHost) error {
+	if r.finished {
+		return nil
+	}
+	_, err := adminv1.NewVHostServiceClient(r.conn).PutVHost(ctx, &adminv1.PutVHostRequest{Vhost: v, Mode: adminv1.PutMode_PUT_MODE_CREATE})
+	if r.repeated && status.Code(err) == codes.AlreadyExists {
+		return nil
+	}
+	return err
+}
+
 func (r *restoration) load(ctx context.Context, request *adminv1.ImportDefinitionsRequest) error {
 	answer, err := adminv1.NewDefinitionServiceClient(r.conn).ImportDefinitions(ctx, request)
 	if err != nil {
@@ -254,6 +287,7 @@ func (r *restoration) load(ctx context.Context, request *adminv1.ImportDefinitio
 	}
 	for _, s := range answer.GetPlan().GetSteps() {
 		if s.GetAction() == adminv1.DefinitionAction_DEFINITION_ACTION_CONFLICT {
+			r.conflicts = true
 			r.warn(fmt.Sprintf("%s '%s' in vhost '%s' was there already, is another one, and stays as it is: %s", s.GetKind(), s.GetName(), s.GetVhost(), s.GetText()))
 		}
 	}
@@ -301,6 +335,7 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 	if answer.GetMessages() != q.Messages {
 		return fmt.Errorf("it has taken %d messages of %d", answer.GetMessages(), q.Messages)
 	}
+	r.progress.Earlier += answer.GetSkipped()
 	if answer.GetOverLimit() {
 		r.warn(fmt.Sprintf("queue '%s' in vhost '%s' holds more than its limit; "+
 			"it drops the oldest if it restarts or moves before they are consumed", q.Name, q.VHost))
@@ -382,6 +417,9 @@ func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingC
 	}
 	first.Stream, first.KeysFollow = q.Stream, q.Keys != nil
 	first.UndoGuardSeconds = q.UndoGuard
+	if r.queueAs != "" {
+		first.Source = r.source
+	}
 	return stream, stream.Send(first)
 }
 

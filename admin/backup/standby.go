@@ -24,7 +24,7 @@ func (c *creation) date(ctx context.Context, conn grpc.ClientConnInterface) erro
 	case s.GetRole() < adminv1.StandbyRole_STANDBY_ROLE_STANDBY:
 	case s.GetCompleteUntil() == nil:
 		c.info.Incomplete = true
-		c.warn("this cluster is not the primary, and has no complete copy of it: the backup may lack any message")
+		c.report.Failf("the backup is saved, but may lack any message: this cluster is not the primary, and has no complete copy of it")
 	default:
 		c.copied = s.GetCompleteUntil().AsTime()
 		c.info.Created = c.copied

@@ -13,6 +13,8 @@ import (
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records/losses"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -116,6 +118,33 @@ func (r *Report) Definitions(plan definitions.Plan) {
 			r.Failf("%s is missing", step.Subject())
 		case definitions.Update, definitions.Conflict:
 			r.Failf("%s differs (found -> promised): %s", step.Subject(), step.Differences())
+		}
+	}
+}
+
+// DeadLetterTarget returns the exchange to which settings send the dead letters of a queue in a vhost,
+// or the queue if they name one by the default exchange. The result has only its name, or is nil.
+func DeadLetterTarget(vhost string, set *policy.Settings) meta.Entity {
+	switch x, key := set.DeadLetterExchange, set.DeadLetterRoutingKey; {
+	case x != nil && *x != "":
+		return &meta.Exchange{VHost: vhost, Name: *x}
+	case x != nil && key != nil:
+		return &meta.Queue{VHost: vhost, Name: *key}
+	}
+	return nil
+}
+
+// DeadLetters fails if s lacks the DeadLetterTarget of a queue that a command has declared.
+func (r *Report) DeadLetters(s *meta.State, queue Object, set *policy.Settings) {
+	const lacks = "%v loses its dead letters, because %s '%s' is missing: declare that, and repeat the command"
+	switch target := DeadLetterTarget(queue.VHost, set).(type) {
+	case *meta.Exchange:
+		if s.Exchange(target.VHost, target.Name) == nil {
+			r.Failf(lacks, queue, "its dead-letter exchange", target.Name)
+		}
+	case *meta.Queue:
+		if s.Queue(target.VHost, target.Name) == nil {
+			r.Failf(lacks, queue, "its dead-letter queue", target.Name)
 		}
 	}
 }

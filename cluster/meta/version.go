@@ -97,6 +97,7 @@ const (
 	FeatureHomes         Feature = 20 // a new queue or store is refused if its node is no member
 	FeatureTransactions  Feature = 20 // stored; Transaction
 	FeatureManaged       Feature = 20 // stored; objects name the owner whose files manage them
+	FeatureOmissions     Feature = 20 // a primary tells its standby what a switchover leaves out
 	FeatureAltering      Feature = 20 // stored; queues and exchanges change their arguments in place
 	FeatureKeptLogins    Feature = 20 // a migration that has ended keeps its login until it has cleaned up
 )

@@ -326,7 +326,8 @@ func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
 		t.Errorf("the restored history has group %d and %d messages, want a group and 1: %v", past.Group, s.Ready, err)
 	}
 
-	if r := runWith("", n.here([]string{"backup", "restore", dir, "--as", "copy"})...); r.code != client.ExitCannotCreate {
+	n.must(t, "vhosts", "create", "taken")
+	if r := runWith("", n.here([]string{"backup", "restore", dir, "--as", "taken"})...); r.code != client.ExitCannotCreate {
 		t.Errorf("restored over a virtual host that is there: %+v", r)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/node"
 )
 
@@ -46,7 +47,7 @@ func rejoinCommand() *cobra.Command {
 			} else if err != nil {
 				return err
 			}
-			return printRejoined(out, r)
+			return errors.Join(printRejoined(out, r), check.Err(r.Check))
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "this node is on the smaller side of a fork")

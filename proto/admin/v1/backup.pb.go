@@ -93,7 +93,9 @@ type ListBackupResponse struct {
 	// When the cluster was last filled by a full restore, if ever.
 	RestoreTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=restore_time,json=restoreTime,proto3" json:"restore_time,omitempty"`
 	// A further object that accepts former arguments, if any.
-	Former        *SavedFormerArguments `protobuf:"bytes,30,opt,name=former,proto3" json:"former,omitempty"`
+	Former *SavedFormerArguments `protobuf:"bytes,30,opt,name=former,proto3" json:"former,omitempty"`
+	// The queues that a backup leaves out.
+	Check         *Check `protobuf:"bytes,31,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -173,6 +175,13 @@ func (x *ListBackupResponse) GetRestoreTime() *timestamppb.Timestamp {
 func (x *ListBackupResponse) GetFormer() *SavedFormerArguments {
 	if x != nil {
 		return x.Former
+	}
+	return nil
+}
+
+func (x *ListBackupResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
 	}
 	return nil
 }
@@ -1124,7 +1133,10 @@ type RestoreQueueRequest struct {
 	// The call follows BeginRestore. It is ABORTED if that restore has ended, since it would repeat messages. In the first part only.
 	Begun bool `protobuf:"varint,10,opt,name=begun,proto3" json:"begun,omitempty"`
 	// If not 0, the call is NOT_FOUND unless the queue of that name has this ID. In the first part only.
-	QueueId       uint64 `protobuf:"varint,11,opt,name=queue_id,json=queueId,proto3" json:"queue_id,omitempty"`
+	QueueId uint64 `protobuf:"varint,11,opt,name=queue_id,json=queueId,proto3" json:"queue_id,omitempty"`
+	// As in BeginQueueRestoreRequest, in the first part only. The queue then skips the messages that it has from an earlier call with
+	// this source. FAILED_PRECONDITION, once, if their number is unknown.
+	Source        string `protobuf:"bytes,12,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1236,6 +1248,13 @@ func (x *RestoreQueueRequest) GetQueueId() uint64 {
 	return 0
 }
 
+func (x *RestoreQueueRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
 // RestoredPast is what messages have behind them.
 type RestoredPast struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1344,7 +1363,9 @@ type RestoreQueueResponse struct {
 	// Deduplication keys that the queue has taken.
 	Keys uint64 `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`
 	// The queue drops its head when it is full, and now holds more than its limit.
-	OverLimit     bool `protobuf:"varint,3,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
+	OverLimit bool `protobuf:"varint,3,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
+	// Those of messages that an earlier call had added.
+	Skipped       uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1398,6 +1419,13 @@ func (x *RestoreQueueResponse) GetOverLimit() bool {
 		return x.OverLimit
 	}
 	return false
+}
+
+func (x *RestoreQueueResponse) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
 }
 
 // BeginRestoreRequest names a restore.
@@ -1510,6 +1538,335 @@ func (x *BeginRestoreResponse) GetRepeated() bool {
 	return false
 }
 
+// BeginQueueRestoreRequest names the queue that gets the messages.
+type BeginQueueRestoreRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Virtual host.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Identifies the backup and the saved queue.
+	Source        string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginQueueRestoreRequest) Reset() {
+	*x = BeginQueueRestoreRequest{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginQueueRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginQueueRestoreRequest) ProtoMessage() {}
+
+func (x *BeginQueueRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginQueueRestoreRequest.ProtoReflect.Descriptor instead.
+func (*BeginQueueRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *BeginQueueRestoreRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *BeginQueueRestoreRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BeginQueueRestoreRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+// BeginQueueRestoreResponse says what was found.
+type BeginQueueRestoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue is missing, or was when this restore first began. So the restore owes it its bindings.
+	Declares      bool `protobuf:"varint,1,opt,name=declares,proto3" json:"declares,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginQueueRestoreResponse) Reset() {
+	*x = BeginQueueRestoreResponse{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginQueueRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginQueueRestoreResponse) ProtoMessage() {}
+
+func (x *BeginQueueRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginQueueRestoreResponse.ProtoReflect.Descriptor instead.
+func (*BeginQueueRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *BeginQueueRestoreResponse) GetDeclares() bool {
+	if x != nil {
+		return x.Declares
+	}
+	return false
+}
+
+// CheckRestoreRequest is a part of what a restore has promised.
+type CheckRestoreRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in BeginRestoreRequest.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// As in BeginRestoreRequest.
+	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	// Definitions in RabbitMQ's JSON, if any. Those of a single virtual host belong to vhost.
+	Definitions []byte `protobuf:"bytes,3,opt,name=definitions,proto3" json:"definitions,omitempty"`
+	// Queues and their messages.
+	Queues        []*RestoredQueue `protobuf:"bytes,4,rep,name=queues,proto3" json:"queues,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRestoreRequest) Reset() {
+	*x = CheckRestoreRequest{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRestoreRequest) ProtoMessage() {}
+
+func (x *CheckRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRestoreRequest.ProtoReflect.Descriptor instead.
+func (*CheckRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CheckRestoreRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *CheckRestoreRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *CheckRestoreRequest) GetDefinitions() []byte {
+	if x != nil {
+		return x.Definitions
+	}
+	return nil
+}
+
+func (x *CheckRestoreRequest) GetQueues() []*RestoredQueue {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+// RestoredQueue is what a queue has got from a backup.
+type RestoredQueue struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Virtual host.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Number of messages.
+	Messages uint64 `protobuf:"varint,3,opt,name=messages,proto3" json:"messages,omitempty"`
+	// Set for a stream.
+	Stream *SavedStream `protobuf:"bytes,4,opt,name=stream,proto3" json:"stream,omitempty"`
+	// It has come without its surroundings, so its dead-letter exchange may be missing.
+	Alone         bool `protobuf:"varint,5,opt,name=alone,proto3" json:"alone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredQueue) Reset() {
+	*x = RestoredQueue{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredQueue) ProtoMessage() {}
+
+func (x *RestoredQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredQueue.ProtoReflect.Descriptor instead.
+func (*RestoredQueue) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *RestoredQueue) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *RestoredQueue) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestoredQueue) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *RestoredQueue) GetStream() *SavedStream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *RestoredQueue) GetAlone() bool {
+	if x != nil {
+		return x.Alone
+	}
+	return false
+}
+
+// CheckRestoreResponse has the findings.
+type CheckRestoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is not as promised.
+	Check *Check `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
+	// One of the failures is of a frozen queue, which a repetition of the restore fills anew.
+	Refill bool `protobuf:"varint,2,opt,name=refill,proto3" json:"refill,omitempty"`
+	// A restore from source has finished in vhost.
+	Finished      bool `protobuf:"varint,3,opt,name=finished,proto3" json:"finished,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRestoreResponse) Reset() {
+	*x = CheckRestoreResponse{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRestoreResponse) ProtoMessage() {}
+
+func (x *CheckRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRestoreResponse.ProtoReflect.Descriptor instead.
+func (*CheckRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *CheckRestoreResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
+}
+
+func (x *CheckRestoreResponse) GetRefill() bool {
+	if x != nil {
+		return x.Refill
+	}
+	return false
+}
+
+func (x *CheckRestoreResponse) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
 // FinishRestoreRequest ends a restore.
 type FinishRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1525,7 +1882,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1894,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1907,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{20}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FinishRestoreRequest) GetVhost() string {
@@ -1578,14 +1935,16 @@ func (x *FinishRestoreRequest) GetLoadedDefinitions() string {
 type FinishRestoreResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Those of the import.
-	Warnings      []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// How the users and permissions were found afterwards.
+	Check         *Check `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FinishRestoreResponse) Reset() {
 	*x = FinishRestoreResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[21]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1956,7 @@ func (x *FinishRestoreResponse) String() string {
 func (*FinishRestoreResponse) ProtoMessage() {}
 
 func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[21]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,12 +1969,19 @@ func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreResponse.ProtoReflect.Descriptor instead.
 func (*FinishRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{21}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FinishRestoreResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *FinishRestoreResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
 	}
 	return nil
 }
@@ -1635,7 +2001,7 @@ type ReportBackupRequest struct {
 
 func (x *ReportBackupRequest) Reset() {
 	*x = ReportBackupRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[22]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +2013,7 @@ func (x *ReportBackupRequest) String() string {
 func (*ReportBackupRequest) ProtoMessage() {}
 
 func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[22]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +2026,7 @@ func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupRequest.ProtoReflect.Descriptor instead.
 func (*ReportBackupRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{22}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReportBackupRequest) GetFailure() string {
@@ -1693,7 +2059,7 @@ type ReportBackupResponse struct {
 
 func (x *ReportBackupResponse) Reset() {
 	*x = ReportBackupResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[23]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +2071,7 @@ func (x *ReportBackupResponse) String() string {
 func (*ReportBackupResponse) ProtoMessage() {}
 
 func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[23]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,17 +2084,17 @@ func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{23}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{28}
 }
 
 var File_proto_admin_v1_backup_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/admin/v1/backup.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"N\n" +
+	"\x1bproto/admin/v1/backup.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/check.proto\"N\n" +
 	"\x11ListBackupRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12#\n" +
-	"\rexchange_keys\x18\x02 \x01(\bR\fexchangeKeys\"\xd6\x02\n" +
+	"\rexchange_keys\x18\x02 \x01(\bR\fexchangeKeys\"\x85\x03\n" +
 	"\x12ListBackupResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x125\n" +
 	"\x06queues\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.BackupQueueR\x06queues\x12\x1a\n" +
@@ -1737,7 +2103,8 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12=\n" +
 	"\frestore_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrestoreTime\x12>\n" +
-	"\x06former\x18\x1e \x01(\v2&.brokerd.admin.v1.SavedFormerArgumentsR\x06former\"\x92\x01\n" +
+	"\x06former\x18\x1e \x01(\v2&.brokerd.admin.v1.SavedFormerArgumentsR\x06former\x12-\n" +
+	"\x05check\x18\x1f \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\x92\x01\n" +
 	"\x14SavedFormerArguments\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -1808,7 +2175,7 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"nextOffset\"5\n" +
 	"\tSavedName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value\"\x8a\x03\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value\"\xa2\x03\n" +
 	"\x13RestoreQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1822,7 +2189,8 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x12undo_guard_seconds\x18\t \x01(\rR\x10undoGuardSeconds\x12\x14\n" +
 	"\x05begun\x18\n" +
 	" \x01(\bR\x05begun\x12\x19\n" +
-	"\bqueue_id\x18\v \x01(\x04R\aqueueId\"\xf0\x01\n" +
+	"\bqueue_id\x18\v \x01(\x04R\aqueueId\x12\x16\n" +
+	"\x06source\x18\f \x01(\tR\x06source\"\xf0\x01\n" +
 	"\fRestoredPast\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\bR\vredelivered\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12$\n" +
@@ -1833,29 +2201,52 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\areturns\x18\x06 \x01(\rR\areturns\x12\x1e\n" +
 	"\n" +
 	"correction\x18\a \x01(\x11R\n" +
-	"correction\"e\n" +
+	"correction\"\x7f\n" +
 	"\x14RestoreQueueResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x1d\n" +
 	"\n" +
-	"over_limit\x18\x03 \x01(\bR\toverLimit\"r\n" +
+	"over_limit\x18\x03 \x01(\bR\toverLimit\x12\x18\n" +
+	"\askipped\x18\x04 \x01(\x04R\askipped\"r\n" +
 	"\x13BeginRestoreRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12-\n" +
 	"\x12loaded_definitions\x18\x03 \x01(\tR\x11loadedDefinitions\"2\n" +
 	"\x14BeginRestoreResponse\x12\x1a\n" +
-	"\brepeated\x18\x01 \x01(\bR\brepeated\"}\n" +
+	"\brepeated\x18\x01 \x01(\bR\brepeated\"\\\n" +
+	"\x18BeginQueueRestoreRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\"7\n" +
+	"\x19BeginQueueRestoreResponse\x12\x1a\n" +
+	"\bdeclares\x18\x01 \x01(\bR\bdeclares\"\x9e\x01\n" +
+	"\x13CheckRestoreRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\x12 \n" +
+	"\vdefinitions\x18\x03 \x01(\fR\vdefinitions\x127\n" +
+	"\x06queues\x18\x04 \x03(\v2\x1f.brokerd.admin.v1.RestoredQueueR\x06queues\"\xa2\x01\n" +
+	"\rRestoredQueue\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
+	"\bmessages\x18\x03 \x01(\x04R\bmessages\x125\n" +
+	"\x06stream\x18\x04 \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\x12\x14\n" +
+	"\x05alone\x18\x05 \x01(\bR\x05alone\"y\n" +
+	"\x14CheckRestoreResponse\x12-\n" +
+	"\x05check\x18\x01 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\x12\x16\n" +
+	"\x06refill\x18\x02 \x01(\bR\x06refill\x12\x1a\n" +
+	"\bfinished\x18\x03 \x01(\bR\bfinished\"}\n" +
 	"\x14FinishRestoreRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12 \n" +
 	"\vdefinitions\x18\x02 \x01(\fR\vdefinitions\x12-\n" +
-	"\x12loaded_definitions\x18\x03 \x01(\tR\x11loadedDefinitions\"3\n" +
+	"\x12loaded_definitions\x18\x03 \x01(\tR\x11loadedDefinitions\"b\n" +
 	"\x15FinishRestoreResponse\x12\x1a\n" +
-	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"_\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\x12-\n" +
+	"\x05check\x18\x02 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"_\n" +
 	"\x13ReportBackupRequest\x12\x18\n" +
 	"\afailure\x18\x01 \x01(\tR\afailure\x12\x16\n" +
 	"\x06series\x18\x02 \x01(\bR\x06series\x12\x16\n" +
 	"\x06forget\x18\x03 \x01(\bR\x06forget\"\x16\n" +
-	"\x14ReportBackupResponse2\x9f\x06\n" +
+	"\x14ReportBackupResponse2\xec\a\n" +
 	"\rBackupService\x12Y\n" +
 	"\n" +
 	"ListBackup\x12#.brokerd.admin.v1.ListBackupRequest\x1a$.brokerd.admin.v1.ListBackupResponse0\x01\x12V\n" +
@@ -1863,7 +2254,9 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\fCheckTransit\x12%.brokerd.admin.v1.CheckTransitRequest\x1a&.brokerd.admin.v1.CheckTransitResponse\x12_\n" +
 	"\fRestoreQueue\x12%.brokerd.admin.v1.RestoreQueueRequest\x1a&.brokerd.admin.v1.RestoreQueueResponse(\x01\x12]\n" +
 	"\fBeginRestore\x12%.brokerd.admin.v1.BeginRestoreRequest\x1a&.brokerd.admin.v1.BeginRestoreResponse\x12{\n" +
-	"\x16RestoreFormerArguments\x12/.brokerd.admin.v1.RestoreFormerArgumentsRequest\x1a0.brokerd.admin.v1.RestoreFormerArgumentsResponse\x12`\n" +
+	"\x16RestoreFormerArguments\x12/.brokerd.admin.v1.RestoreFormerArgumentsRequest\x1a0.brokerd.admin.v1.RestoreFormerArgumentsResponse\x12l\n" +
+	"\x11BeginQueueRestore\x12*.brokerd.admin.v1.BeginQueueRestoreRequest\x1a+.brokerd.admin.v1.BeginQueueRestoreResponse\x12]\n" +
+	"\fCheckRestore\x12%.brokerd.admin.v1.CheckRestoreRequest\x1a&.brokerd.admin.v1.CheckRestoreResponse\x12`\n" +
 	"\rFinishRestore\x12&.brokerd.admin.v1.FinishRestoreRequest\x1a'.brokerd.admin.v1.FinishRestoreResponse\x12]\n" +
 	"\fReportBackup\x12%.brokerd.admin.v1.ReportBackupRequest\x1a&.brokerd.admin.v1.ReportBackupResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
@@ -1879,7 +2272,7 @@ func file_proto_admin_v1_backup_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_backup_proto_rawDescData
 }
 
-var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*ListBackupRequest)(nil),              // 0: brokerd.admin.v1.ListBackupRequest
 	(*ListBackupResponse)(nil),             // 1: brokerd.admin.v1.ListBackupResponse
@@ -1901,53 +2294,68 @@ var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*RestoreQueueResponse)(nil),           // 17: brokerd.admin.v1.RestoreQueueResponse
 	(*BeginRestoreRequest)(nil),            // 18: brokerd.admin.v1.BeginRestoreRequest
 	(*BeginRestoreResponse)(nil),           // 19: brokerd.admin.v1.BeginRestoreResponse
-	(*FinishRestoreRequest)(nil),           // 20: brokerd.admin.v1.FinishRestoreRequest
-	(*FinishRestoreResponse)(nil),          // 21: brokerd.admin.v1.FinishRestoreResponse
-	(*ReportBackupRequest)(nil),            // 22: brokerd.admin.v1.ReportBackupRequest
-	(*ReportBackupResponse)(nil),           // 23: brokerd.admin.v1.ReportBackupResponse
-	nil,                                    // 24: brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
-	nil,                                    // 25: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	(*timestamppb.Timestamp)(nil),          // 26: google.protobuf.Timestamp
+	(*BeginQueueRestoreRequest)(nil),       // 20: brokerd.admin.v1.BeginQueueRestoreRequest
+	(*BeginQueueRestoreResponse)(nil),      // 21: brokerd.admin.v1.BeginQueueRestoreResponse
+	(*CheckRestoreRequest)(nil),            // 22: brokerd.admin.v1.CheckRestoreRequest
+	(*RestoredQueue)(nil),                  // 23: brokerd.admin.v1.RestoredQueue
+	(*CheckRestoreResponse)(nil),           // 24: brokerd.admin.v1.CheckRestoreResponse
+	(*FinishRestoreRequest)(nil),           // 25: brokerd.admin.v1.FinishRestoreRequest
+	(*FinishRestoreResponse)(nil),          // 26: brokerd.admin.v1.FinishRestoreResponse
+	(*ReportBackupRequest)(nil),            // 27: brokerd.admin.v1.ReportBackupRequest
+	(*ReportBackupResponse)(nil),           // 28: brokerd.admin.v1.ReportBackupResponse
+	nil,                                    // 29: brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	nil,                                    // 30: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	(*timestamppb.Timestamp)(nil),          // 31: google.protobuf.Timestamp
+	(*Check)(nil),                          // 32: brokerd.admin.v1.Check
 }
 var file_proto_admin_v1_backup_proto_depIdxs = []int32{
 	5,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
-	26, // 1: brokerd.admin.v1.ListBackupResponse.restore_time:type_name -> google.protobuf.Timestamp
+	31, // 1: brokerd.admin.v1.ListBackupResponse.restore_time:type_name -> google.protobuf.Timestamp
 	2,  // 2: brokerd.admin.v1.ListBackupResponse.former:type_name -> brokerd.admin.v1.SavedFormerArguments
-	2,  // 3: brokerd.admin.v1.RestoreFormerArgumentsRequest.saved:type_name -> brokerd.admin.v1.SavedFormerArguments
-	8,  // 4: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
-	24, // 5: brokerd.admin.v1.SaveQueueResponse.annotations:type_name -> brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
-	26, // 6: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
-	12, // 7: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
-	9,  // 8: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
-	25, // 9: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	14, // 10: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
-	14, // 11: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
-	13, // 12: brokerd.admin.v1.SavedStream.gaps:type_name -> brokerd.admin.v1.SavedGap
-	16, // 13: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
-	26, // 14: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
-	12, // 15: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
-	9,  // 16: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
-	0,  // 17: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
-	6,  // 18: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
-	10, // 19: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
-	15, // 20: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
-	18, // 21: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
-	3,  // 22: brokerd.admin.v1.BackupService.RestoreFormerArguments:input_type -> brokerd.admin.v1.RestoreFormerArgumentsRequest
-	20, // 23: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
-	22, // 24: brokerd.admin.v1.BackupService.ReportBackup:input_type -> brokerd.admin.v1.ReportBackupRequest
-	1,  // 25: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
-	7,  // 26: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
-	11, // 27: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
-	17, // 28: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
-	19, // 29: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
-	4,  // 30: brokerd.admin.v1.BackupService.RestoreFormerArguments:output_type -> brokerd.admin.v1.RestoreFormerArgumentsResponse
-	21, // 31: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
-	23, // 32: brokerd.admin.v1.BackupService.ReportBackup:output_type -> brokerd.admin.v1.ReportBackupResponse
-	25, // [25:33] is the sub-list for method output_type
-	17, // [17:25] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	32, // 3: brokerd.admin.v1.ListBackupResponse.check:type_name -> brokerd.admin.v1.Check
+	2,  // 4: brokerd.admin.v1.RestoreFormerArgumentsRequest.saved:type_name -> brokerd.admin.v1.SavedFormerArguments
+	8,  // 5: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
+	29, // 6: brokerd.admin.v1.SaveQueueResponse.annotations:type_name -> brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	31, // 7: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
+	12, // 8: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
+	9,  // 9: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
+	30, // 10: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	14, // 11: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
+	14, // 12: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
+	13, // 13: brokerd.admin.v1.SavedStream.gaps:type_name -> brokerd.admin.v1.SavedGap
+	16, // 14: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
+	31, // 15: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
+	12, // 16: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
+	23, // 17: brokerd.admin.v1.CheckRestoreRequest.queues:type_name -> brokerd.admin.v1.RestoredQueue
+	12, // 18: brokerd.admin.v1.RestoredQueue.stream:type_name -> brokerd.admin.v1.SavedStream
+	32, // 19: brokerd.admin.v1.CheckRestoreResponse.check:type_name -> brokerd.admin.v1.Check
+	32, // 20: brokerd.admin.v1.FinishRestoreResponse.check:type_name -> brokerd.admin.v1.Check
+	9,  // 21: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
+	0,  // 22: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
+	6,  // 23: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
+	10, // 24: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
+	15, // 25: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
+	18, // 26: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
+	3,  // 27: brokerd.admin.v1.BackupService.RestoreFormerArguments:input_type -> brokerd.admin.v1.RestoreFormerArgumentsRequest
+	20, // 28: brokerd.admin.v1.BackupService.BeginQueueRestore:input_type -> brokerd.admin.v1.BeginQueueRestoreRequest
+	22, // 29: brokerd.admin.v1.BackupService.CheckRestore:input_type -> brokerd.admin.v1.CheckRestoreRequest
+	25, // 30: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
+	27, // 31: brokerd.admin.v1.BackupService.ReportBackup:input_type -> brokerd.admin.v1.ReportBackupRequest
+	1,  // 32: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
+	7,  // 33: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
+	11, // 34: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
+	17, // 35: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
+	19, // 36: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
+	4,  // 37: brokerd.admin.v1.BackupService.RestoreFormerArguments:output_type -> brokerd.admin.v1.RestoreFormerArgumentsResponse
+	21, // 38: brokerd.admin.v1.BackupService.BeginQueueRestore:output_type -> brokerd.admin.v1.BeginQueueRestoreResponse
+	24, // 39: brokerd.admin.v1.BackupService.CheckRestore:output_type -> brokerd.admin.v1.CheckRestoreResponse
+	26, // 40: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
+	28, // 41: brokerd.admin.v1.BackupService.ReportBackup:output_type -> brokerd.admin.v1.ReportBackupResponse
+	32, // [32:42] is the sub-list for method output_type
+	22, // [22:32] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_backup_proto_init() }
@@ -1955,13 +2363,14 @@ func file_proto_admin_v1_backup_proto_init() {
 	if File_proto_admin_v1_backup_proto != nil {
 		return
 	}
+	file_proto_admin_v1_check_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_backup_proto_rawDesc), len(file_proto_admin_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

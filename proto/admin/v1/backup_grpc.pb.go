@@ -25,6 +25,8 @@ const (
 	BackupService_RestoreQueue_FullMethodName           = "/brokerd.admin.v1.BackupService/RestoreQueue"
 	BackupService_BeginRestore_FullMethodName           = "/brokerd.admin.v1.BackupService/BeginRestore"
 	BackupService_RestoreFormerArguments_FullMethodName = "/brokerd.admin.v1.BackupService/RestoreFormerArguments"
+	BackupService_BeginQueueRestore_FullMethodName      = "/brokerd.admin.v1.BackupService/BeginQueueRestore"
+	BackupService_CheckRestore_FullMethodName           = "/brokerd.admin.v1.BackupService/CheckRestore"
 	BackupService_FinishRestore_FullMethodName          = "/brokerd.admin.v1.BackupService/FinishRestore"
 	BackupService_ReportBackup_FullMethodName           = "/brokerd.admin.v1.BackupService/ReportBackup"
 )
@@ -52,6 +54,10 @@ type BackupServiceClient interface {
 	// RestoreFormerArguments lets a restored queue or exchange accept its former arguments again. It leaves alone an object that is missing,
 	// has other arguments, or has been altered since.
 	RestoreFormerArguments(ctx context.Context, in *RestoreFormerArgumentsRequest, opts ...grpc.CallOption) (*RestoreFormerArgumentsResponse, error)
+	// BeginQueueRestore precedes the restore of one queue into a cluster that is in use. It remembers whether the queue was missing.
+	BeginQueueRestore(ctx context.Context, in *BeginQueueRestoreRequest, opts ...grpc.CallOption) (*BeginQueueRestoreResponse, error)
+	// CheckRestore compares the cluster with what a restore has promised. It changes nothing.
+	CheckRestore(ctx context.Context, in *CheckRestoreRequest, opts ...grpc.CallOption) (*CheckRestoreResponse, error)
 	// FinishRestore imports the users, and lets the queues run.
 	FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error)
 	// ReportBackup tells the cluster how a backup of all of it has ended, for its metrics and its doctor.
@@ -147,6 +153,26 @@ func (c *backupServiceClient) RestoreFormerArguments(ctx context.Context, in *Re
 	return out, nil
 }
 
+func (c *backupServiceClient) BeginQueueRestore(ctx context.Context, in *BeginQueueRestoreRequest, opts ...grpc.CallOption) (*BeginQueueRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginQueueRestoreResponse)
+	err := c.cc.Invoke(ctx, BackupService_BeginQueueRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backupServiceClient) CheckRestore(ctx context.Context, in *CheckRestoreRequest, opts ...grpc.CallOption) (*CheckRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckRestoreResponse)
+	err := c.cc.Invoke(ctx, BackupService_CheckRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backupServiceClient) FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FinishRestoreResponse)
@@ -190,6 +216,10 @@ type BackupServiceServer interface {
 	// RestoreFormerArguments lets a restored queue or exchange accept its former arguments again. It leaves alone an object that is missing,
 	// has other arguments, or has been altered since.
 	RestoreFormerArguments(context.Context, *RestoreFormerArgumentsRequest) (*RestoreFormerArgumentsResponse, error)
+	// BeginQueueRestore precedes the restore of one queue into a cluster that is in use. It remembers whether the queue was missing.
+	BeginQueueRestore(context.Context, *BeginQueueRestoreRequest) (*BeginQueueRestoreResponse, error)
+	// CheckRestore compares the cluster with what a restore has promised. It changes nothing.
+	CheckRestore(context.Context, *CheckRestoreRequest) (*CheckRestoreResponse, error)
 	// FinishRestore imports the users, and lets the queues run.
 	FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error)
 	// ReportBackup tells the cluster how a backup of all of it has ended, for its metrics and its doctor.
@@ -221,6 +251,12 @@ func (UnimplementedBackupServiceServer) BeginRestore(context.Context, *BeginRest
 }
 func (UnimplementedBackupServiceServer) RestoreFormerArguments(context.Context, *RestoreFormerArgumentsRequest) (*RestoreFormerArgumentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RestoreFormerArguments not implemented")
+}
+func (UnimplementedBackupServiceServer) BeginQueueRestore(context.Context, *BeginQueueRestoreRequest) (*BeginQueueRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BeginQueueRestore not implemented")
+}
+func (UnimplementedBackupServiceServer) CheckRestore(context.Context, *CheckRestoreRequest) (*CheckRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckRestore not implemented")
 }
 func (UnimplementedBackupServiceServer) FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishRestore not implemented")
@@ -332,6 +368,42 @@ func _BackupService_RestoreFormerArguments_Handler(srv interface{}, ctx context.
 	return interceptor(ctx, in, info, handler)
 }
 
+func _BackupService_BeginQueueRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginQueueRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).BeginQueueRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_BeginQueueRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).BeginQueueRestore(ctx, req.(*BeginQueueRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _BackupService_CheckRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).CheckRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_CheckRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).CheckRestore(ctx, req.(*CheckRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _BackupService_FinishRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FinishRestoreRequest)
 	if err := dec(in); err != nil {
@@ -386,6 +458,14 @@ var BackupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RestoreFormerArguments",
 			Handler:    _BackupService_RestoreFormerArguments_Handler,
+		},
+		{
+			MethodName: "BeginQueueRestore",
+			Handler:    _BackupService_BeginQueueRestore_Handler,
+		},
+		{
+			MethodName: "CheckRestore",
+			Handler:    _BackupService_CheckRestore_Handler,
 		},
 		{
 			MethodName: "FinishRestore",

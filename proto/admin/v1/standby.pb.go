@@ -637,7 +637,9 @@ type FollowPrimaryResponse struct {
 	// The pair afterwards.
 	Standby *Standby `protobuf:"bytes,1,opt,name=standby,proto3" json:"standby,omitempty"`
 	// What the operator should know.
-	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Whether both clusters have their roles, and what a former primary gives up.
+	Check         *Check `protobuf:"bytes,3,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,6 +684,13 @@ func (x *FollowPrimaryResponse) GetStandby() *Standby {
 func (x *FollowPrimaryResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *FollowPrimaryResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
 	}
 	return nil
 }
@@ -738,7 +747,9 @@ type SwitchOverResponse struct {
 	// The pair afterwards.
 	Standby *Standby `protobuf:"bytes,1,opt,name=standby,proto3" json:"standby,omitempty"`
 	// False if this cluster was the primary before.
-	Changed       bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	Changed bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	// Whether both clusters have their roles and all queues run, and what the last switchover has left out.
+	Check         *Check `protobuf:"bytes,3,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -785,6 +796,13 @@ func (x *SwitchOverResponse) GetChanged() bool {
 		return x.Changed
 	}
 	return false
+}
+
+func (x *SwitchOverResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
 }
 
 // PromoteStandbyRequest asks for a forced promotion.
@@ -841,7 +859,9 @@ type PromoteStandbyResponse struct {
 	// False if this cluster was the primary before.
 	Changed bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
 	// What the operator should know.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Whether all queues run. warnings has the failures too.
+	Check         *Check `protobuf:"bytes,4,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -897,6 +917,13 @@ func (x *PromoteStandbyResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *PromoteStandbyResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
+}
+
 // RescueMessagesRequest has no fields.
 type RescueMessagesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -943,8 +970,10 @@ type RescueMessagesResponse struct {
 	Differences []string `protobuf:"bytes,2,rep,name=differences,proto3" json:"differences,omitempty"`
 	// Up to 100 queues of which all messages were sent, because nobody knows which of them the other cluster has had.
 	RepeatedQueues []string `protobuf:"bytes,3,rep,name=repeated_queues,json=repeatedQueues,proto3" json:"repeated_queues,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the successor has the queues that got messages, and what is left out.
+	Check         *Check `protobuf:"bytes,4,opt,name=check,proto3" json:"check,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RescueMessagesResponse) Reset() {
@@ -994,6 +1023,13 @@ func (x *RescueMessagesResponse) GetDifferences() []string {
 func (x *RescueMessagesResponse) GetRepeatedQueues() []string {
 	if x != nil {
 		return x.RepeatedQueues
+	}
+	return nil
+}
+
+func (x *RescueMessagesResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
 	}
 	return nil
 }
@@ -1052,7 +1088,9 @@ type HandBackResponse struct {
 	// Up to 100 of the definitions that the primary has got back.
 	Restored []string `protobuf:"bytes,2,rep,name=restored,proto3" json:"restored,omitempty"`
 	// Up to 100 definitions that the primary has in another form, which stays.
-	Differences   []string `protobuf:"bytes,3,rep,name=differences,proto3" json:"differences,omitempty"`
+	Differences []string `protobuf:"bytes,3,rep,name=differences,proto3" json:"differences,omitempty"`
+	// Whether the standby still keeps something.
+	Check         *Check `protobuf:"bytes,4,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1104,6 +1142,13 @@ func (x *HandBackResponse) GetRestored() []string {
 func (x *HandBackResponse) GetDifferences() []string {
 	if x != nil {
 		return x.Differences
+	}
+	return nil
+}
+
+func (x *HandBackResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
 	}
 	return nil
 }
@@ -1579,7 +1624,7 @@ var File_proto_admin_v1_standby_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/standby.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x83\a\n" +
+	"\x1cproto/admin/v1/standby.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/check.proto\"\x83\a\n" +
 	"\aStandby\x121\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\x04role\x12\x1e\n" +
 	"\n" +
@@ -1625,32 +1670,37 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\x02ca\x18\x03 \x01(\fR\x02ca\x12\x1a\n" +
 	"\binsecure\x18\x04 \x01(\bR\binsecure\x12#\n" +
 	"\rown_addresses\x18\x05 \x03(\tR\fownAddresses\x12\x18\n" +
-	"\adiscard\x18\x06 \x01(\bR\adiscard\"h\n" +
+	"\adiscard\x18\x06 \x01(\bR\adiscard\"\x97\x01\n" +
 	"\x15FollowPrimaryResponse\x123\n" +
 	"\astandby\x18\x01 \x01(\v2\x19.brokerd.admin.v1.StandbyR\astandby\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"H\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12-\n" +
+	"\x05check\x18\x03 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"H\n" +
 	"\x11SwitchOverRequest\x123\n" +
-	"\atimeout\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"c\n" +
+	"\atimeout\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x92\x01\n" +
 	"\x12SwitchOverResponse\x123\n" +
 	"\astandby\x18\x01 \x01(\v2\x19.brokerd.admin.v1.StandbyR\astandby\x12\x18\n" +
-	"\achanged\x18\x02 \x01(\bR\achanged\"-\n" +
+	"\achanged\x18\x02 \x01(\bR\achanged\x12-\n" +
+	"\x05check\x18\x03 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"-\n" +
 	"\x15PromoteStandbyRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"\x83\x01\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"\xb2\x01\n" +
 	"\x16PromoteStandbyResponse\x123\n" +
 	"\astandby\x18\x01 \x01(\v2\x19.brokerd.admin.v1.StandbyR\astandby\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x17\n" +
-	"\x15RescueMessagesRequest\"\x7f\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12-\n" +
+	"\x05check\x18\x04 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\x17\n" +
+	"\x15RescueMessagesRequest\"\xae\x01\n" +
 	"\x16RescueMessagesResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12 \n" +
 	"\vdifferences\x18\x02 \x03(\tR\vdifferences\x12'\n" +
-	"\x0frepeated_queues\x18\x03 \x03(\tR\x0erepeatedQueues\"+\n" +
+	"\x0frepeated_queues\x18\x03 \x03(\tR\x0erepeatedQueues\x12-\n" +
+	"\x05check\x18\x04 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"+\n" +
 	"\x0fHandBackRequest\x12\x18\n" +
-	"\adiscard\x18\x01 \x01(\bR\adiscard\"l\n" +
+	"\adiscard\x18\x01 \x01(\bR\adiscard\"\x9b\x01\n" +
 	"\x10HandBackResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x1a\n" +
 	"\brestored\x18\x02 \x03(\tR\brestored\x12 \n" +
-	"\vdifferences\x18\x03 \x03(\tR\vdifferences\"\x16\n" +
+	"\vdifferences\x18\x03 \x03(\tR\vdifferences\x12-\n" +
+	"\x05check\x18\x04 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\x16\n" +
 	"\x14DetachStandbyRequest\"\x17\n" +
 	"\x15DetachStandbyResponse\"\x82\x01\n" +
 	"\x10ReplicateRequest\x12\x16\n" +
@@ -1742,6 +1792,7 @@ var file_proto_admin_v1_standby_proto_goTypes = []any{
 	(*FenceResponse)(nil),          // 23: brokerd.admin.v1.FenceResponse
 	(*timestamppb.Timestamp)(nil),  // 24: google.protobuf.Timestamp
 	(*durationpb.Duration)(nil),    // 25: google.protobuf.Duration
+	(*Check)(nil),                  // 26: brokerd.admin.v1.Check
 }
 var file_proto_admin_v1_standby_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Standby.role:type_name -> brokerd.admin.v1.StandbyRole
@@ -1753,36 +1804,41 @@ var file_proto_admin_v1_standby_proto_depIdxs = []int32{
 	3,  // 6: brokerd.admin.v1.Standby.kept:type_name -> brokerd.admin.v1.KeptCopy
 	1,  // 7: brokerd.admin.v1.GetStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
 	1,  // 8: brokerd.admin.v1.FollowPrimaryResponse.standby:type_name -> brokerd.admin.v1.Standby
-	25, // 9: brokerd.admin.v1.SwitchOverRequest.timeout:type_name -> google.protobuf.Duration
-	1,  // 10: brokerd.admin.v1.SwitchOverResponse.standby:type_name -> brokerd.admin.v1.Standby
-	1,  // 11: brokerd.admin.v1.PromoteStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
-	20, // 12: brokerd.admin.v1.ReplicateRequest.resume:type_name -> brokerd.admin.v1.AnswerPlace
-	20, // 13: brokerd.admin.v1.ReplicateResponse.next:type_name -> brokerd.admin.v1.AnswerPlace
-	0,  // 14: brokerd.admin.v1.RoleClaim.role:type_name -> brokerd.admin.v1.StandbyRole
-	24, // 15: brokerd.admin.v1.RoleClaim.sign_time:type_name -> google.protobuf.Timestamp
-	4,  // 16: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
-	6,  // 17: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
-	8,  // 18: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
-	10, // 19: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
-	12, // 20: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
-	14, // 21: brokerd.admin.v1.StandbyService.HandBack:input_type -> brokerd.admin.v1.HandBackRequest
-	16, // 22: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
-	18, // 23: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
-	22, // 24: brokerd.admin.v1.StandbyService.Fence:input_type -> brokerd.admin.v1.FenceRequest
-	5,  // 25: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
-	7,  // 26: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
-	9,  // 27: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
-	11, // 28: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
-	13, // 29: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
-	15, // 30: brokerd.admin.v1.StandbyService.HandBack:output_type -> brokerd.admin.v1.HandBackResponse
-	17, // 31: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
-	19, // 32: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
-	23, // 33: brokerd.admin.v1.StandbyService.Fence:output_type -> brokerd.admin.v1.FenceResponse
-	25, // [25:34] is the sub-list for method output_type
-	16, // [16:25] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	26, // 9: brokerd.admin.v1.FollowPrimaryResponse.check:type_name -> brokerd.admin.v1.Check
+	25, // 10: brokerd.admin.v1.SwitchOverRequest.timeout:type_name -> google.protobuf.Duration
+	1,  // 11: brokerd.admin.v1.SwitchOverResponse.standby:type_name -> brokerd.admin.v1.Standby
+	26, // 12: brokerd.admin.v1.SwitchOverResponse.check:type_name -> brokerd.admin.v1.Check
+	1,  // 13: brokerd.admin.v1.PromoteStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
+	26, // 14: brokerd.admin.v1.PromoteStandbyResponse.check:type_name -> brokerd.admin.v1.Check
+	26, // 15: brokerd.admin.v1.RescueMessagesResponse.check:type_name -> brokerd.admin.v1.Check
+	26, // 16: brokerd.admin.v1.HandBackResponse.check:type_name -> brokerd.admin.v1.Check
+	20, // 17: brokerd.admin.v1.ReplicateRequest.resume:type_name -> brokerd.admin.v1.AnswerPlace
+	20, // 18: brokerd.admin.v1.ReplicateResponse.next:type_name -> brokerd.admin.v1.AnswerPlace
+	0,  // 19: brokerd.admin.v1.RoleClaim.role:type_name -> brokerd.admin.v1.StandbyRole
+	24, // 20: brokerd.admin.v1.RoleClaim.sign_time:type_name -> google.protobuf.Timestamp
+	4,  // 21: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
+	6,  // 22: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
+	8,  // 23: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
+	10, // 24: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
+	12, // 25: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
+	14, // 26: brokerd.admin.v1.StandbyService.HandBack:input_type -> brokerd.admin.v1.HandBackRequest
+	16, // 27: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
+	18, // 28: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
+	22, // 29: brokerd.admin.v1.StandbyService.Fence:input_type -> brokerd.admin.v1.FenceRequest
+	5,  // 30: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
+	7,  // 31: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
+	9,  // 32: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
+	11, // 33: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
+	13, // 34: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
+	15, // 35: brokerd.admin.v1.StandbyService.HandBack:output_type -> brokerd.admin.v1.HandBackResponse
+	17, // 36: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
+	19, // 37: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
+	23, // 38: brokerd.admin.v1.StandbyService.Fence:output_type -> brokerd.admin.v1.FenceResponse
+	30, // [30:39] is the sub-list for method output_type
+	21, // [21:30] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_standby_proto_init() }
@@ -1790,6 +1846,7 @@ func file_proto_admin_v1_standby_proto_init() {
 	if File_proto_admin_v1_standby_proto != nil {
 		return
 	}
+	file_proto_admin_v1_check_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -612,7 +612,9 @@ type RestoreKeptResponse struct {
 	// What the name stands for: queue, stream or exchange.
 	Kind string `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Messages that still reach no queue, and so stay kept.
-	Unroutable    uint64 `protobuf:"varint,7,opt,name=unroutable,proto3" json:"unroutable,omitempty"`
+	Unroutable uint64 `protobuf:"varint,7,opt,name=unroutable,proto3" json:"unroutable,omitempty"`
+	// How the result was found, in the last answer. warnings has the failures too.
+	Check         *Check `protobuf:"bytes,8,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -694,6 +696,13 @@ func (x *RestoreKeptResponse) GetUnroutable() uint64 {
 		return x.Unroutable
 	}
 	return 0
+}
+
+func (x *RestoreKeptResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
 }
 
 // EraseKeptRequest names a queue, which need not exist.
@@ -810,7 +819,7 @@ var File_proto_admin_v1_undo_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_undo_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/undo.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\"z\n" +
+	"\x19proto/admin/v1/undo.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/check.proto\x1a\x1cproto/admin/v1/message.proto\"z\n" +
 	"\x0fListKeptRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -860,7 +869,7 @@ const file_proto_admin_v1_undo_proto_rawDesc = "" +
 	"\vrouting_key\x18\n" +
 	" \x01(\tH\x00R\n" +
 	"routingKey\x88\x01\x01B\x0e\n" +
-	"\f_routing_key\"\xd3\x01\n" +
+	"\f_routing_key\"\x82\x02\n" +
 	"\x13RestoreKeptResponse\x12\x1a\n" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\x04R\awaiting\x12\x1a\n" +
@@ -870,7 +879,8 @@ const file_proto_admin_v1_undo_proto_rawDesc = "" +
 	"\x04kind\x18\x06 \x01(\tR\x04kind\x12\x1e\n" +
 	"\n" +
 	"unroutable\x18\a \x01(\x04R\n" +
-	"unroutable\"P\n" +
+	"unroutable\x12-\n" +
+	"\x05check\x18\b \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"P\n" +
 	"\x10EraseKeptRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -907,6 +917,7 @@ var file_proto_admin_v1_undo_proto_goTypes = []any{
 	(*EraseKeptResponse)(nil),     // 8: brokerd.admin.v1.EraseKeptResponse
 	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 	(*MessageFilter)(nil),         // 10: brokerd.admin.v1.MessageFilter
+	(*Check)(nil),                 // 11: brokerd.admin.v1.Check
 }
 var file_proto_admin_v1_undo_proto_depIdxs = []int32{
 	2,  // 0: brokerd.admin.v1.ListKeptResponse.kept:type_name -> brokerd.admin.v1.Kept
@@ -922,17 +933,18 @@ var file_proto_admin_v1_undo_proto_depIdxs = []int32{
 	9,  // 10: brokerd.admin.v1.RestoreKeptRequest.since:type_name -> google.protobuf.Timestamp
 	9,  // 11: brokerd.admin.v1.RestoreKeptRequest.until:type_name -> google.protobuf.Timestamp
 	10, // 12: brokerd.admin.v1.RestoreKeptRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	0,  // 13: brokerd.admin.v1.UndoService.ListKept:input_type -> brokerd.admin.v1.ListKeptRequest
-	5,  // 14: brokerd.admin.v1.UndoService.RestoreKept:input_type -> brokerd.admin.v1.RestoreKeptRequest
-	7,  // 15: brokerd.admin.v1.UndoService.EraseKept:input_type -> brokerd.admin.v1.EraseKeptRequest
-	1,  // 16: brokerd.admin.v1.UndoService.ListKept:output_type -> brokerd.admin.v1.ListKeptResponse
-	6,  // 17: brokerd.admin.v1.UndoService.RestoreKept:output_type -> brokerd.admin.v1.RestoreKeptResponse
-	8,  // 18: brokerd.admin.v1.UndoService.EraseKept:output_type -> brokerd.admin.v1.EraseKeptResponse
-	16, // [16:19] is the sub-list for method output_type
-	13, // [13:16] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	11, // 13: brokerd.admin.v1.RestoreKeptResponse.check:type_name -> brokerd.admin.v1.Check
+	0,  // 14: brokerd.admin.v1.UndoService.ListKept:input_type -> brokerd.admin.v1.ListKeptRequest
+	5,  // 15: brokerd.admin.v1.UndoService.RestoreKept:input_type -> brokerd.admin.v1.RestoreKeptRequest
+	7,  // 16: brokerd.admin.v1.UndoService.EraseKept:input_type -> brokerd.admin.v1.EraseKeptRequest
+	1,  // 17: brokerd.admin.v1.UndoService.ListKept:output_type -> brokerd.admin.v1.ListKeptResponse
+	6,  // 18: brokerd.admin.v1.UndoService.RestoreKept:output_type -> brokerd.admin.v1.RestoreKeptResponse
+	8,  // 19: brokerd.admin.v1.UndoService.EraseKept:output_type -> brokerd.admin.v1.EraseKeptResponse
+	17, // [17:20] is the sub-list for method output_type
+	14, // [14:17] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_undo_proto_init() }
@@ -940,6 +952,7 @@ func file_proto_admin_v1_undo_proto_init() {
 	if File_proto_admin_v1_undo_proto != nil {
 		return
 	}
+	file_proto_admin_v1_check_proto_init()
 	file_proto_admin_v1_message_proto_init()
 	file_proto_admin_v1_undo_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}

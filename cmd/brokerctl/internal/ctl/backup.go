@@ -66,7 +66,7 @@ var backupCreate = Verb{
 		"Exclusive queues are skipped. If a queue cannot be read, the rest is saved as an incomplete backup, and the command fails.\n\n" +
 		"--since reads only new messages from the cluster and takes the rest from an earlier backup. Each backup can\n" +
 		"still be restored on its own, and on one file system they share disk space. --keep adds a backup to DIR, named\n" +
-		"by its time, and deletes the oldest, but never the last complete one of a cluster.\n\n" +
+		"by its time, and deletes the oldest, but never the last complete one of a cluster. Those of a --vhost count apart.\n\n" +
 		"DIR may be s3://BUCKET/PREFIX, configured by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and\n" +
 		"AWS_ENDPOINT_URL.",
 	Example: "brokerctl backup create /var/backups/monday\n" +
@@ -88,7 +88,11 @@ func runBackupCreate(c *Call, place string) error {
 		err = info.Failure()
 	}
 	c.reportBackup(info, err)
-	return err
+	if info == nil {
+		return err
+	}
+	failures := c.checked(info.Check)
+	return cmp.Or(err, failures)
 }
 
 func (c *Call) warnOf(warning string) { c.Warn("%s", warning) }
@@ -113,7 +117,7 @@ func (c *Call) createBackup(place string) (info *backup.Info, err error) {
 	case keep > 0:
 		return c.addBackup(to, o, keep)
 	case since != "":
-		err = c.withBackup(since, backup.Choice{}, func(from backup.Source, _ bool) (err error) {
+		err = c.withBackup(since, backup.Choice{VHost: o.VHost}, func(from backup.Source, _ bool) (err error) {
 			if o.Since, err = backup.OpenIn(from); err == nil {
 				info, err = c.saveBackup(to, o)
 			}
@@ -178,9 +182,6 @@ func (c *Call) saveBackup(to backup.Folder, o backup.CreateOptions) (_ *backup.I
 	if err != nil {
 		return nil, err
 	}
-	if info.Lost > 0 {
-		c.Warn("%d messages are damaged in the cluster and not in the backup", info.Lost)
-	}
 	if to == nil {
 		return &info, nil
 	}
@@ -229,7 +230,7 @@ func toVerify(c *Call) backup.Choice { return backup.Choice{Warn: c.warnOf} }
 
 func toRestore(c *Call) backup.Choice {
 	target := func() (backup.Origin, error) { return backup.OriginOf(c.Ctx, c.conn) }
-	return backup.Choice{Target: target, Full: c.ChosenVHost() == "" && !c.Changed("queue"), Warn: c.warnOf}
+	return backup.Choice{Target: target, Full: c.ChosenVHost() == "" && !c.Changed("queue"), VHost: c.ChosenVHost(), Warn: c.warnOf}
 }
 
 // verifyBackup opens a backup and reads all of it.
@@ -316,6 +317,9 @@ var backupRestore = Verb{
 		}
 		if vhost := cmp.Or(o.As, o.VHost, b.Info.VHost); vhost != "" && !c.Changed("queue") {
 			c.Warn("the permissions in vhost '%s' are not restored, so set them for its users (%s)", vhost, shell.Help("permissions set"))
+		}
+		if p.Earlier > 0 {
+			c.Warn("an earlier run had restored %d of the messages, and they were not added again", p.Earlier)
 		}
 		of := ""
 		if chosen {
