@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -39,6 +40,7 @@ type undoing struct {
 	newKey    *string // for unroutable messages; nil keeps their own
 	out       grpc.ServerStreamingServer[adminv1.RestoreKeptResponse]
 	totals    adminv1.RestoreKeptResponse
+	report    check.Report
 
 	protected bool // this call has given the target undo
 	forbidden int  // unroutable messages for whose keys the caller lacks a permission
@@ -50,6 +52,7 @@ func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.Serv
 	if u.Selection, err = selectionOf(r); err != nil {
 		return err
 	}
+	u.Doubt = func(why string) { u.report.Failf("%s", why) }
 	kind := r.GetKind()
 	if onlyUnroutable(r) {
 		kind = cmp.Or(kind, undo.KindExchange)
@@ -78,6 +81,10 @@ func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.Serv
 	}
 	if err == nil && u.totals.Restored == 0 && !u.totals.Declared && u.namesLiveStream() {
 		u.warn("%s", u.onlyDeletedStreams())
+	}
+	u.totals.Check = u.report.Proto()
+	for _, failure := range u.totals.Check.Failures { // for the clients that read only the warnings
+		u.warn("%s", failure)
 	}
 	audit.ActorOf(out.Context()).Removed.Add(&audit.Count{Messages: u.totals.Restored})
 	return recordsStatus(cmp.Or(err, u.tell(0))) // tells the counts after a failure too
@@ -138,7 +145,17 @@ func (u *undoing) warn(format string, args ...any) {
 	}
 }
 
+// streamIsBack reports whether the call repeats the finished restore of a stream.
+func (u *undoing) streamIsBack() bool {
+	s := u.access.State()
+	q := s.Queue(u.name.VHost.Name, u.name.Object())
+	return q != nil && u.namesLiveStream() && !u.elsewhere && !u.name.Known(s) && u.access.StreamTarget(q).HasRestored()
+}
+
 func (u *undoing) run(ctx context.Context) error {
+	if u.streamIsBack() {
+		return nil
+	}
 	was, err := u.revive(ctx)
 	if err != nil {
 		return err
@@ -153,10 +170,37 @@ func (u *undoing) run(ctx context.Context) error {
 		return err
 	}
 	err = u.fill(ctx, q)
-	if complete := rebind(); err != nil || !complete || u.access.State().Deleted(q.ID) {
+	complete := rebind()
+	if err != nil || u.dryRun {
 		return err
 	}
+	if intact := u.checkTarget(q, was != nil); !intact || !complete {
+		return nil // a repetition needs the definition
+	}
 	return u.broker.Undo().Bins().ForgetDefinitions(ctx, u.name)
+}
+
+// checkTarget looks at the queue that has got the messages, and reports whether all is well. Its counts
+// prove nothing beyond its confirms, because its consumers and timers run.
+func (u *undoing) checkTarget(q *meta.Queue, revived bool) (intact bool) {
+	s, o := u.access.State(), check.Object{Kind: u.name.Kind(), VHost: q.VHost, Name: u.to}
+	if s.Deleted(q.ID) {
+		u.report.Failf("%v was deleted during the restore", o)
+		return false
+	}
+	if u.name.Kind() != undo.KindQueue {
+		return true
+	}
+	var letters check.Report
+	letters.DeadLetters(s, o, u.broker.SettingsOf(q))
+	found := letters.Proto()
+	if revived {
+		u.report.Add(found)
+	}
+	for _, flaw := range found.Failures { // a queue that was there all along has had it before
+		u.warn("%s", flaw)
+	}
+	return !revived || len(found.Failures) == 0
 }
 
 // fill gives the selected messages to the result of target.
@@ -358,7 +402,7 @@ func (u *undoing) rebind(was *meta.Shelved) (complete bool) {
 	var failed []string
 	u.totals.Bindings, failed = u.access.Rebind(was)
 	for _, why := range failed {
-		u.warn("%s", why)
+		u.report.Failf("%s", why)
 	}
 	return len(failed) == 0
 }

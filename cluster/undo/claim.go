@@ -26,8 +26,9 @@ const claimBeat, claimTime = time.Second, 10 * time.Second
 // by compare-and-swap: 0 if free, else a random number that the holder keeps raising. No clocks are
 // compared. The holder renews it before each batch, so one that was cut off repeats at most one.
 type claim struct {
-	bins *Bins
-	at   *meta.Queue
+	bins      *Bins
+	at        *meta.Queue
+	abandoned bool // the last holder has not released it, and may not have recorded its last batch
 
 	mu    tasks.Mutex
 	value uint64 // 0 after release; guarded by mu
@@ -54,6 +55,7 @@ func (b *Bins) claim(ctx context.Context, at *meta.Queue) (*claim, error) {
 		}
 		if held, err = c.swap(ctx, 0, c.value); err == nil && held == first && time.Since(began) >= claimTime {
 			held, err = c.swap(ctx, first, c.value)
+			c.abandoned = held == c.value
 		}
 	}
 	if err != nil {

@@ -20,6 +20,14 @@ type Selection struct {
 	Reasons      []string
 	Since, Until time.Time // inclusive; zero for no bound
 	Match        func(*block.Record) bool
+	// Doubt, if set, is told why the result of a restore may lack messages, or have some twice.
+	Doubt func(why string)
+}
+
+func (s *Selection) doubt(format string, args ...any) {
+	if s.Doubt != nil {
+		s.Doubt(fmt.Sprintf(format, args...))
+	}
 }
 
 // Deliver passes a batch, which was kept for one of Reasons, to a queue. It may change the records. It
@@ -37,6 +45,8 @@ type cursor struct {
 	next, end uint64
 	done      []queue.Range // restored earlier
 	gapless   bool          // all before next has been restored, so that the bin can be trimmed
+	read      bool          // a read has returned messages; until then, another restore may have trimmed the bin
+	missed    uint64        // offsets that were damaged, or erased since that read
 }
 
 // Restore passes the selected messages to deliver, in the order in which they were stored. It records
@@ -59,12 +69,21 @@ func (b *Bins) Restore(ctx context.Context, n Name, s Selection, deliver Deliver
 	if err := b.opts.CatchUp(ctx); err != nil { // the last holder may have created the stream of restored offsets
 		return err
 	}
-	return b.merge(ctx, cursors, s, func(reason string, list []block.Record) ([]bool, error) {
+	if claim.abandoned {
+		s.doubt("an earlier restore was cut off on its node, so up to %d messages may be in the queue twice", batchMessages)
+	}
+	err = b.merge(ctx, slices.Clone(cursors), s, func(reason string, list []block.Record) ([]bool, error) {
 		if err := claim.renew(ctx); err != nil {
 			return nil, err
 		}
 		return deliver(reason, list)
 	})
+	for _, c := range cursors {
+		if c.missed > 0 {
+			s.doubt("up to %d kept messages (%s) were damaged, or erased before the restore reached them", c.missed, c.kind)
+		}
+	}
+	return err
 }
 
 // Preview is Restore for a deliver that confirms nothing. It may run beside a restore.
@@ -129,7 +148,8 @@ func (b *Bins) open(ctx context.Context, n Name, s Selection) (list []*cursor, _
 func (b *Bins) fill(ctx context.Context, c *cursor) error {
 	for len(c.page) == 0 && c.next < c.end {
 		if len(c.runs) > 0 {
-			c.page, c.next, c.runs = c.runs[0].Records, c.runs[0].First, c.runs[1:]
+			c.skipTo(c.runs[0].First, c.read)
+			c.page, c.runs, c.read = c.runs[0].Records, c.runs[1:], true
 			continue
 		}
 		a, err := b.readFrom(c.Name, b.caller(ctx, c.def), c.next)
@@ -138,12 +158,20 @@ func (b *Bins) fill(ctx context.Context, c *cursor) error {
 		}
 		c.runs = a.Runs
 		if a.Damage != nil {
-			c.next = a.Offset
+			c.skipTo(a.Offset, true)
 		} else if len(a.Runs) == 0 { // the rest has been erased
-			c.next = c.end
+			c.skipTo(c.end, c.read)
 		}
 	}
 	return nil
+}
+
+// skipTo moves c past offsets that cannot be read.
+func (c *cursor) skipTo(offset uint64, missed bool) {
+	if last := min(offset, c.end); missed && last > c.next {
+		c.missed += last - c.next
+	}
+	c.next = offset
 }
 
 // call asks a stream.

@@ -21,7 +21,8 @@ import (
 // times say nothing about the deletion, so the bin has no limit of age, and expires as a whole.
 
 const (
-	copyPrefix = "deleted-"
+	copyPrefix      = "deleted-"
+	publisherPrefix = "amq.undo."
 	// The arguments of such a bin, in milliseconds.
 	argKeptSince, argKeptFor = "kept-since", "kept-for"
 )
@@ -44,7 +45,13 @@ func (v bin) reason() string {
 // publisher returns the name under which a stream stores how much of v it has. Backups and standbys
 // carry it to clusters with other ids, so it includes the time.
 func (v bin) publisher() string {
-	return fmt.Sprintf("amq.undo.%d.%d", v.def.ID, v.keptSince().UnixMilli())
+	return fmt.Sprintf("%s%d.%d", publisherPrefix, v.def.ID, v.keptSince().UnixMilli())
+}
+
+// HasRestored reports whether a restore has given messages to a stream.
+func (t StreamTarget) HasRestored() bool {
+	a, err := t.Call(stream.Request{Op: stream.OpList})
+	return err == nil && slices.ContainsFunc(a.Publishers, func(p stream.Named) bool { return strings.HasPrefix(p.Name, publisherPrefix) })
 }
 
 // expireCopies deletes the bins of deleted streams whose time is over.

@@ -79,9 +79,26 @@ func TestBringBack(t *testing.T) {
 	run("backup restore "+saved+" --queue orders", 0, "1 queues with 1 messages")
 	run("bindings list", 0, "amq.direct")
 	run("backup restore "+saved+" --queue orders --as copy", 0, "")
-	run("backup restore "+saved+" --queue orders --as copy", 0, "")
+	run("backup restore "+saved+" --queue orders --as copy", 0, "not added again")
 	run("queues peek orders", 0, "socks")
-	run("queues purge copy --yes", 0, "removed 2 messages")
+	run("queues purge copy --yes", 0, "removed 1 messages")
+	run("backup restore "+saved+" --queue orders --as copy", 0, "")
+	run("queues peek copy", 0, "socks")
+
+	run("undo default 1d --vhost /", 0, "")
+	run("exchanges declare dead --type fanout", 0, "")
+	run("queues declare mail --argument x-dead-letter-exchange=dead", 0, "")
+	run("queues publish mail letter --persistent", 0, "")
+	run("queues delete mail --yes", 0, "")
+	run("exchanges delete dead --yes", 0, "")
+	for range 2 {
+		if errs := run("undo restore mail", 1, "not as promised"); strings.Count(errs, "dead-letter exchange 'dead' is missing") != 1 {
+			t.Errorf("the missing exchange is not named once in\n%s", errs)
+		}
+	}
+	run("exchanges declare dead --type fanout", 0, "")
+	run("undo restore mail", 0, "restored 0 messages")
+	run("queues purge mail --yes", 0, "removed 1 messages")
 }
 
 // interrupter ends a command when that prints a text.

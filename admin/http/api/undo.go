@@ -101,7 +101,8 @@ func restoreKept(c *call) (any, error) {
 	var last *adminv1.RestoreKeptResponse
 	err = paging.Each(progress.Recv, func(p *adminv1.RestoreKeptResponse) error { last = p; return nil })
 	return obj("restored", last.GetRestored(), "declared", last.GetDeclared(), "bindings", last.GetBindings(),
-		"warnings", append([]string{}, last.GetWarnings()...), "unroutable", last.GetUnroutable()), err
+		"warnings", append([]string{}, last.GetWarnings()...), "unroutable", last.GetUnroutable(),
+		"failures", append([]string{}, last.GetCheck().GetFailures()...)), err
 }
 
 func eraseKept(c *call) (any, error) {

@@ -157,8 +157,11 @@ func runUndoRestore(c *Call) error {
 		return nil
 	})
 	stop()
-	for _, w := range last.GetWarnings() {
-		c.Warn("%s", w)
+	c.WarnAll(besides(last.GetCheck(), last.GetWarnings()))
+	if failures := c.checked(last.GetCheck()); err == nil {
+		err = failures
+	} else if failures != nil {
+		c.WarnAll(last.GetCheck().GetFailures())
 	}
 	kind := cmp.Or(last.GetKind(), "queue")
 	if kind == "exchange" && r.To != "" {
@@ -173,7 +176,7 @@ func runUndoRestore(c *Call) error {
 	}
 	if r.DryRun {
 		text = "would restore " + text
-	} else if text = "restored " + text; err != nil && last.GetRestored() > 0 {
+	} else if text = "restored " + text; err != nil && (last.GetRestored() > 0 || last.GetDeclared()) {
 		c.Warn("%s before the failure", text)
 	}
 	if err != nil {
