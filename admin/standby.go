@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -71,18 +72,28 @@ func (svc *standbyService) GetStandby(ctx context.Context, _ *adminv1.GetStandby
 }
 
 func (svc *standbyService) FollowPrimary(ctx context.Context, r *adminv1.FollowPrimaryRequest) (*adminv1.FollowPrimaryResponse, error) {
-	warnings, err := svc.pair.Follow(ctx, r)
-	return &adminv1.FollowPrimaryResponse{Standby: svc.pair.Status(), Warnings: warnings}, err
+	var report check.Report
+	warnings, err := svc.pair.Follow(ctx, r, &report)
+	return &adminv1.FollowPrimaryResponse{Standby: svc.pair.Status(), Warnings: warnings, Check: report.Proto()}, err
 }
 
 func (svc *standbyService) SwitchOver(ctx context.Context, r *adminv1.SwitchOverRequest) (*adminv1.SwitchOverResponse, error) {
 	changed, err := svc.pair.SwitchOver(ctx, r.GetTimeout().AsDuration())
-	return &adminv1.SwitchOverResponse{Standby: svc.pair.Status(), Changed: changed}, err
+	if err != nil {
+		return nil, err
+	}
+	found := svc.pair.CheckSwitchover(ctx)
+	return &adminv1.SwitchOverResponse{Standby: svc.pair.Status(), Changed: changed, Check: found}, nil
 }
 
 func (svc *standbyService) PromoteStandby(ctx context.Context, r *adminv1.PromoteStandbyRequest) (*adminv1.PromoteStandbyResponse, error) {
 	changed, err := svc.pair.Promote(ctx, r.GetForce())
-	return &adminv1.PromoteStandbyResponse{Standby: svc.pair.Status(), Changed: changed, Warnings: svc.pair.PromotionWarnings()}, err
+	if err != nil {
+		return nil, err
+	}
+	found := svc.pair.CheckPromotion(ctx)
+	warnings := append(svc.pair.PromotionWarnings(), found.GetFailures()...)
+	return &adminv1.PromoteStandbyResponse{Standby: svc.pair.Status(), Changed: changed, Warnings: warnings, Check: found}, nil
 }
 
 // arbiter returns the node on which rescues and hand-backs take turns, or nil for this one. A second

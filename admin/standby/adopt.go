@@ -22,6 +22,9 @@ func (s *Service) adopt(ctx context.Context, p *pair, r *request, a *reply) erro
 		return status.Error(codes.Unavailable, why)
 	}
 	l, parcels, sources := s.landingOf(r), map[uint64]*parcel{}, map[uint64]uint64{}
+	if err := l.declareRoutes(ctx); err != nil {
+		return err
+	}
 	a.Receipts = map[uint64]*receipt{}
 	for id, q := range r.Queues {
 		switch own, err := l.queue(ctx, *q); {
@@ -29,6 +32,8 @@ func (s *Service) adopt(ctx context.Context, p *pair, r *request, a *reply) erro
 			a.Receipts[id] = &receipt{Unwanted: true, Taken: r.Parcels[id].Content.count()}
 		case err != nil:
 			a.Receipts[id] = &receipt{Failure: textOf(err)}
+		case r.Letters.Needed[id] && s.destroysExpired(own):
+			a.Receipts[id] = &receipt{Failure: "they would expire without a dead-letter exchange: set the policy that gives the queue one"}
 		default:
 			parcels[own], sources[own] = r.Parcels[id], id
 		}

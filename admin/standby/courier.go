@@ -26,18 +26,26 @@ type courier struct {
 	tenants map[string]tenant
 	held    map[uint64]*holding // the queues to read, and what the primary has of each
 	// save stores held after a round. It gets the number of messages that each queue has sent.
-	save     func(context.Context, map[uint64]uint64) error
-	halted   uint64 // see roundRequest
-	wentBack bool   // see request
-	whole    bool   // it also sends recent history and deduplication keys
+	save func(context.Context, map[uint64]uint64) error
+	// announce stores that a round is on its way; see progress.Unanswered. save takes that back.
+	announce func(context.Context) error
+	letters  *letterSearch // nil for a hand-back, which has restored the definitions before
+	halted   uint64        // see roundRequest
+	wentBack bool          // see request
+	whole    bool          // it also sends recent history and deduplication keys
 
 	messages uint64
 	remarks  map[string]bool // for the operator
+	detoured bool            // the last round has put some messages into a vhost of another name
 }
 
 func (s *Service) newCourier(p *pair, send func(context.Context, *request) (*reply, error)) *courier {
 	c := &courier{send: send, tenants: tenantsOf(s.broker.State(), p.Partner), held: map[uint64]*holding{}, remarks: map[string]bool{}}
 	c.restart()
+	c.announce = func(ctx context.Context) error {
+		p.Unanswered++
+		return s.store(ctx, p)
+	}
 	c.ask = func(ctx context.Context, r *request) (*reply, error) {
 		r.From = s.greeting()
 		out, err := s.cut(ctx, r)
@@ -90,10 +98,14 @@ func (c *courier) round(ctx context.Context) (*round, error) {
 	if len(send.Parcels) == 0 {
 		return r, nil
 	}
+	if err := c.announce(ctx); err != nil {
+		return nil, err
+	}
 	a, err := c.send(ctx, send)
 	if err != nil {
 		return nil, err
 	}
+	c.detoured = len(a.Differences) > 0
 	for _, text := range a.Differences {
 		c.remarks[text] = true
 	}
@@ -129,6 +141,7 @@ func (c *courier) pack(r *round) *request {
 		}
 		if p.Content.count() > 0 || len(p.Keys) > 0 {
 			send.Queues[id], send.Parcels[id] = q, p
+			c.letters.add(&send.Letters, q)
 		}
 	}
 	return send

@@ -43,6 +43,9 @@
 // misses the promotion serves only once it has answered (silent.go). A standby that is promoted after a
 // detach stops no primary, and a rescue brings it back (detached.go).
 //
+// Each command ends by looking at the result (checks.go). A switchover names what it leaves out
+// (omissions.go), and keeps what a late rescue needs (replaced.go).
+//
 // When the clusters cannot log in to each other, they exchange their roles signed (fence.go). That can
 // stop a primary, but never makes one.
 package standby

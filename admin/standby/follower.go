@@ -45,6 +45,7 @@ type follower struct {
 	ripe    map[uint64]bool // see ripen; by the ID of the copy
 	filled  map[uint64]bool // see withhold; by the ID at the primary
 	erasing bool            // see eraseUndo
+	version uint32          // of the primary's commands in the last round
 }
 
 // replica is what the follower knows of a copy that has a feed.
@@ -155,6 +156,7 @@ func (f *follower) round(ctx context.Context) (*round, error) {
 	} else if (r.role == meta.Yielding) != (f.halted != 0) || r.role > meta.Yielding {
 		return nil, errors.New("the primary has changed its role")
 	}
+	f.version = r.version
 	if err := f.judge(ctx, r); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -44,7 +45,7 @@ func (h *handBack) addRestored(list []string) {
 func (h *handBack) wanted() bool { return time.Now().Before(h.Deadline) }
 
 // HandBack gives the primary what this standby has kept of its losses, or with discard gives that up.
-// A repeated call continues, and repeats at most one round.
+// A repeated call continues. It repeats a round only as a rescue does.
 func (s *Service) HandBack(ctx context.Context, discard bool) (*adminv1.HandBackResponse, error) {
 	p, err := s.current(ctx)
 	if err == nil {
@@ -53,11 +54,16 @@ func (s *Service) HandBack(ctx context.Context, discard bool) (*adminv1.HandBack
 	if err != nil {
 		return nil, err
 	}
-	err = s.edit(ctx, p, func(p *pair) meta.PairRole {
-		p.HandBack = handBack{Deadline: time.Now().Add(handBackTime), Discard: discard,
-			Restored: p.HandBack.Restored, Unlisted: p.HandBack.Unlisted}
-		return p.Role
-	})
+	if p = s.pair(); p.Role != meta.Standby {
+		return nil, errChanged
+	}
+	if !p.HandBack.wanted() || p.HandBack.Discard != discard { // a new request would cut off the running round
+		err = s.edit(ctx, p, func(p *pair) meta.PairRole {
+			p.HandBack = handBack{Deadline: time.Now().Add(handBackTime), Discard: discard,
+				Restored: p.HandBack.Restored, Unlisted: p.HandBack.Unlisted}
+			return p.Role
+		})
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -78,13 +84,18 @@ func (s *Service) HandBack(ctx context.Context, discard bool) (*adminv1.HandBack
 		}
 		return nil, status.Errorf(codes.Aborted, "%d messages are handed back, and the command must be repeated for the rest: %s",
 			h.Messages, why)
-	case len(restored) > 0:
+	case len(restored) > 0 || p.Unanswered > 0:
 		_ = s.edit(ctx, p, func(p *pair) meta.PairRole { // after a failure, the next call lists them again
-			p.HandBack.Restored, p.HandBack.Unlisted = nil, 0
+			p.HandBack.Restored, p.HandBack.Unlisted, p.Unanswered = nil, 0, 0
 			return p.Role
 		})
 	}
-	return &adminv1.HandBackResponse{Messages: h.Messages, Restored: restored, Differences: h.Differences}, nil
+	var report check.Report
+	checkAnswered(&report, p.Unanswered)
+	for _, c := range p.Report.Kept.Copies {
+		report.Failf("the standby still keeps %d messages of %v: %s", c.Messages, check.Queue(c.VHost, c.Name), c.Reason)
+	}
+	return &adminv1.HandBackResponse{Messages: h.Messages, Restored: restored, Differences: h.Differences, Check: report.Proto()}, nil
 }
 
 func (s *Service) mayHandBack(ctx context.Context, p *pair) error {
@@ -138,7 +149,11 @@ func (f *follower) releaseAll(ctx context.Context, h *handBack) error {
 	if h.Discard {
 		list = f.keptAt(own, suspected, owed)
 	}
+	var discarded check.Report
 	for i, k := range list {
+		if c := own.QueueByID(k.Copy); h.Discard {
+			discarded.LeaveOut(objectOf(c), k.Messages+f.strandedFor(own, k), "a hand-back has discarded them")
+		}
 		if h.Discard || own.QueueByID(k.Copy).Role() == meta.RoleMQTTStore {
 			h.Messages += k.Messages
 		}
@@ -149,6 +164,7 @@ func (f *follower) releaseAll(ctx context.Context, h *handBack) error {
 	if err := f.keep(ctx, list...); err != nil {
 		return err
 	}
+	discarded.Record(ctx, f.s.broker)
 	if rest := f.keptAt(own, suspected); len(rest) > 0 {
 		return fmt.Errorf("%s cannot be compared: start its nodes in both clusters", describe(own.QueueByID(rest[0].Copy)))
 	}
@@ -186,6 +202,7 @@ func (f *follower) handBack(ctx context.Context, own *meta.State, h *handBack) e
 		return errors.New(a.Unfinished)
 	}
 	c.save = func(ctx context.Context, taken map[uint64]uint64) error {
+		f.pair.Unanswered--
 		var list []kept
 		for id, n := range taken {
 			k := f.kept[id]

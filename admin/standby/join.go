@@ -11,13 +11,14 @@ import (
 
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/shell"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Follow makes this cluster a standby, and returns warnings.
-func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (warnings []string, _ error) {
+// Follow makes this cluster a standby, and returns warnings. It adds its findings to report.
+func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest, report *check.Report) (warnings []string, _ error) {
 	p, err := s.current(ctx)
 	if err != nil {
 		return nil, err
@@ -73,15 +74,31 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 	if p.Role == meta.Unpaired {
 		warnings = append(warnings, "the primary's users and permissions replace those of this cluster")
 	}
-	return warnings, s.edit(ctx, p, func(now *pair) meta.PairRole {
+	var omitted []omission
+	if p.Role != meta.Standby {
+		omitted = s.omissions(ctx)
+	}
+	err = s.edit(ctx, p, func(now *pair) meta.PairRole {
 		if now.Role != meta.Standby || r.GetDiscard() {
 			now.progress = progress{}
 		}
 		now.Founder, now.Forced, now.Report.Error = a.Founder, false, ""
+		was := now.spec
 		now.spec = spec{Self: p.Self, Partner: other.cluster, Generation: a.From.Generation, Endpoint: at, Own: p.Own, Since: now.Since}
 		now.Followed, now.Keys = time.Now(), keys{Seed: p.Keys.Seed, Partner: a.From.Key}
+		if was.Remembers && was.Partner == other.cluster {
+			now.Replaced, now.Remembers, now.Keys.Detached = was.Replaced, true, was.Keys.Detached
+		}
 		return meta.Standby
 	})
+	if err != nil {
+		return nil, err
+	}
+	omitted = slices.DeleteFunc(omitted, func(o omission) bool { return o.Messages == 0 }) // a new cluster may have configured ones
+	s.recordOmitted(ctx, omitted)
+	announce(report, omitted)
+	s.checkPartner(ctx, report, meta.Primary, meta.Yielding)
+	return warnings, nil
 }
 
 func upgraded(s *meta.State, who string) error {
@@ -177,7 +194,7 @@ func (s *Service) Detach(ctx context.Context) error {
 	} else if p.Role > meta.Yielding {
 		return refusef("only a primary can detach: run it there, or make this cluster one with %s", promoteCommand(p.Self))
 	}
-	p.spec = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation, Keys: p.Keys.without(p.Partner),
+	p.spec = spec{Self: p.Self, Replaced: p.Replaced, Remembers: p.Remembers, Generation: p.Generation, Keys: p.Keys.without(p.Partner),
 		Unskipped: p.Unskipped, Silent: p.Silent}
 	p.progress = progress{Known: p.Known, Held: p.Held, Census: p.Census} // for a late rescue
 	return s.become(ctx, p, meta.Unpaired)

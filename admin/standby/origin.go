@@ -90,6 +90,9 @@ func (f *follower) noteOrigins(ctx context.Context) error {
 		delete(stored, o.name())
 	}
 	for name, o := range stored {
+		if f.pair.Remembers && o.Cluster == f.pair.Replaced { // its rescue must find its tenants
+			continue
+		}
 		if o.Adopted || !own.HasVHost(o.Own.identity()) || f.defs.VHost(string(o.Own.Name)) != nil {
 			changes = append(changes, origins.Delete(name))
 		}

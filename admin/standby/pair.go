@@ -36,6 +36,7 @@ type spec struct {
 	Keys          keys      `json:",omitzero"`
 	Unskipped     []uint64  `json:",omitempty"` // cluster.Unskipped reads it too
 	Silent        []uint64  `json:",omitempty"` // see silent.go; package cluster reads it too
+	Remembers     bool      `json:",omitempty"` // a note has what the rescue of Replaced needs; see replaced.go
 }
 
 // progress is the part of a pair that rounds change. It is stored as JSON.
@@ -59,6 +60,12 @@ type progress struct {
 	// the old one's queues; see encodeHeld.
 	Pending bool   `json:",omitempty"`
 	Held    []byte `json:",omitempty"`
+	// Filled has the queues whose messages a rescue has handed over, and whether it has declared them.
+	Filled map[uint64]bool `json:",omitempty"`
+	// Unanswered counts the rounds of a courier that may have arrived without its knowledge.
+	Unanswered int `json:",omitempty"`
+	// Omitted is what the switchover has left out that made this cluster the primary.
+	Omitted []omission `json:",omitempty"`
 }
 
 // report says how far a standby has come.
@@ -232,8 +239,10 @@ func (s *Service) obey(ctx context.Context, g *greeting) error {
 		p.Generation, p.Deadline, p.progress = g.Generation, time.Time{}, progress{Pending: true}
 		err = s.become(ctx, p, meta.Superseded)
 	case later && p.Role == meta.Standby && g.Role == meta.Standby: // it has stepped down for this cluster
-		p.Generation, p.Deadline, p.Forced, p.progress = g.Generation, time.Time{}, false, progress{}
-		err = s.become(ctx, p, meta.Primary)
+		p.Generation, p.Deadline, p.Forced, p.progress = g.Generation, time.Time{}, false, progress{Omitted: p.Handover.omitted()}
+		if err = s.become(ctx, p, meta.Primary); err == nil {
+			s.recordOmitted(ctx, p.Omitted)
+		}
 	case later && p.Role != meta.Promoting:
 		err = s.edit(ctx, p, func(p *pair) meta.PairRole { p.Generation = g.Generation; return p.Role })
 	case g.Generation == p.Generation && g.Rescued && p.Pending && p.Role == meta.Primary:

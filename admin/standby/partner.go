@@ -150,10 +150,13 @@ func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error
 	case opDemote:
 		return s.demote(ctx, p, r)
 	case opLacks:
-		a.Progress, a.Round.Delta = p.progress, *s.broker.State().Since(nil, r.From.path())
+		a.Progress, a.Round.Delta = p.progressFor(s.broker.State(), r.From.Cluster), *s.broker.State().Since(nil, r.From.path())
 		return s.tellSilent(p, r, a)
 	case opRescue:
 		return s.adopt(ctx, p, r, a)
+	case opOmit:
+		a.Omitted = s.omissions(ctx)
+		return nil
 	case opHistory:
 		state := s.broker.State()
 		a.Round.Hash = s.broker.Meta().Hash(state.Index())

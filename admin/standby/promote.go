@@ -3,7 +3,6 @@ package standby
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -42,13 +41,17 @@ func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ erro
 				p.Founder = ""
 			}
 			p.Generation, p.Deadline, p.Forced, p.Replaced = p.Generation+2, time.Time{}, true, p.Partner
-			p.Unskipped, p.Silent = unskipped, nil
-			p.progress = progress{Report: report{Until: p.Report.Until}, Census: p.Census, Known: p.Known, Pending: true}
+			p.Unskipped, p.Silent, p.Remembers = unskipped, nil, false
+			p.progress = progress{Report: report{Until: p.Report.Until}, Census: p.Census, Known: p.Known, Pending: true,
+				Omitted: p.Handover.omitted()}
 			if p.Role == meta.Superseded {
 				return meta.Primary
 			}
 			return meta.Promoting
 		})
+		if err == nil { // it completes a switchover that was cut off
+			s.recordOmitted(ctx, p.Handover.omitted())
+		}
 	}
 	if p = s.pair(); err == nil && p.Role == meta.Promoting {
 		if err = s.finishPromotion(ctx, p); err == errChanged && s.broker.State().Serves() { // the job was faster
@@ -112,7 +115,7 @@ func (s *Service) finishPromotion(ctx context.Context, p *pair) error {
 	return s.become(ctx, p, meta.Primary)
 }
 
-// PromotionWarnings says what a promoted cluster lacks besides the latest messages.
+// PromotionWarnings says what the clients of a promoted cluster must expect.
 func (s *Service) PromotionWarnings() (list []string) {
 	p, state := s.pair(), s.broker.State()
 	if !p.Pending {
@@ -120,18 +123,6 @@ func (s *Service) PromotionWarnings() (list []string) {
 	}
 	if p.Rehearses() {
 		list = append(list, "the primary has detached this cluster and goes on, so clients that know both sites split their messages between them")
-	}
-	if n := p.Census.lost(state); n > 0 {
-		list = append(list, fmt.Sprintf("the copies of %d queues have gone with a removed node", n))
-	}
-	down := 0
-	for q := range state.AllQueues() {
-		if q.Lasts(meta.ThroughStandby) && !s.broker.Cluster().Reachable(s.broker.Leaders().LeaderOf(q)) {
-			down++
-		}
-	}
-	if down > 0 {
-		list = append(list, fmt.Sprintf("%d queues are out of reach with all their messages: start the nodes that are down", down))
 	}
 	if len(streamsToSkip(state)) > 0 && !state.MayStore(meta.FeatureGaps) {
 		list = append(list, "streams reuse the offsets of missing messages, because the upgrade is not finished: let their readers resume by time")

@@ -21,7 +21,8 @@ const (
 	opYield     // Timeout -> Revision
 	opDemote    // Revision, Progress
 	opLacks     // -> Progress as of the promotion, Silent, Round.Delta
-	opRescue    // Tenants, WentBack, Queues, Parcels -> Receipts, Differences
+	opRescue    // Tenants, WentBack, Queues, Parcels, Letters -> Receipts, Differences
+	opOmit      // -> Omitted; it needs meta.FeatureOmissions
 )
 
 // The requests of meta.FeatureKeptCopies.
@@ -65,6 +66,7 @@ type request struct {
 	Tenants     map[string]tenant // by the sender's names
 	WentBack    bool              // the receiver has, so what it lacks was not deleted
 	Definitions meta.Delta
+	Letters     letterRoutes
 
 	Unpacks bool // the caller can read a reply in packedForm
 }
@@ -83,6 +85,7 @@ type reply struct {
 
 	Restored, Differences []string
 	Unfinished            string // why there is more to restore
+	Omitted               []omission
 
 	// The receiver notes these.
 	size     int

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -46,7 +47,7 @@ func decodeHeld(data []byte) map[meta.Name]*holding {
 }
 
 // Rescue hands over what only this cluster has, which is superseded or a detached copy. A repeated call
-// continues, and repeats at most one round.
+// continues. It repeats a round only if a node or the link has failed during that, and then says so.
 func (s *Service) Rescue(ctx context.Context) (*adminv1.RescueMessagesResponse, error) {
 	s.Greet(ctx)
 	p, err := s.current(ctx)
@@ -69,9 +70,12 @@ func (s *Service) Rescue(ctx context.Context) (*adminv1.RescueMessagesResponse, 
 	if err != nil {
 		return nil, err
 	}
-	c := s.newCourier(p, other.ask)
+	c := s.newCourier(p, func(ctx context.Context, r *request) (*reply, error) {
+		return other.ask(context.WithoutCancel(ctx), r) // or a repetition would send the round again
+	})
+	var report check.Report
 	if p.Pending {
-		if err := s.rescue(ctx, p, c, a); err != nil {
+		if err := s.rescue(ctx, p, c, a, &report); err != nil {
 			return nil, err
 		} else if a, err = other.ask(ctx, &request{Op: opLacks}); err != nil { // it also tells of the end
 			return nil, err
@@ -93,7 +97,9 @@ func (s *Service) Rescue(ctx context.Context) (*adminv1.RescueMessagesResponse, 
 			repeated = append(repeated, describe(q))
 		}
 	}
-	return &adminv1.RescueMessagesResponse{Messages: c.messages, Differences: firstFew(differences), RepeatedQueues: firstFew(repeated)}, nil
+	s.checkRescued(ctx, &report, p, theirs)
+	return &adminv1.RescueMessagesResponse{Messages: c.messages, Differences: firstFew(differences), RepeatedQueues: firstFew(repeated),
+		Check: report.Proto()}, nil
 }
 
 // askLacks asks what the successor had at its promotion. It waits a while for silent copies.
@@ -111,7 +117,11 @@ func askLacks(ctx context.Context, other *partner) (*reply, error) {
 
 // rescue sends all that the successor did not have at its promotion, and has not got since. lacks is
 // its answer to opLacks.
-func (s *Service) rescue(ctx context.Context, p *pair, c *courier, lacks *reply) error {
+func (s *Service) rescue(ctx context.Context, p *pair, c *courier, lacks *reply, report *check.Report) error {
+	theirs, err := lacks.Round.Delta.Apply(nil)
+	if err != nil {
+		return err
+	}
 	own, sent, copied := s.broker.State(), decodeHeld(p.Held), decodeHeld(lacks.Progress.Held)
 	if p.Rehearses() { // the other cluster has not been promoted in its place
 		clear(copied)
@@ -131,14 +141,24 @@ func (s *Service) rescue(ctx context.Context, p *pair, c *courier, lacks *reply)
 		}
 	}
 	c.halted = p.Revision
-	c.save = func(ctx context.Context, _ map[uint64]uint64) error {
+	c.letters = &letterSearch{broker: s.broker, own: own, theirs: theirs, known: lacks.Progress.Known, seen: map[meta.Entity]bool{}}
+	if p.Filled == nil {
+		p.Filled = map[uint64]bool{}
+	}
+	c.save = func(ctx context.Context, taken map[uint64]uint64) error {
+		p.Unanswered--
+		for id, n := range taken {
+			if q := own.QueueByID(id); n > 0 && !c.detoured {
+				p.Filled[id] = p.Filled[id] || theirs.AnyQueue(q.VHost, q.Name) == nil
+			}
+		}
 		for id, h := range c.held {
 			sent[nameOf(own.QueueByID(id))] = h
 		}
 		p.Held = encodeHeld(sent)
 		return s.store(ctx, p)
 	}
-	err := c.run(ctx)
+	err = c.run(ctx)
 	if err == nil {
 		err = postponed
 	}
@@ -148,7 +168,8 @@ func (s *Service) rescue(ctx context.Context, p *pair, c *courier, lacks *reply)
 	} else if err != nil {
 		return err
 	}
-	p.progress = progress{}
+	checkAnswered(report, p.Unanswered)
+	p.progress = progress{Filled: p.Filled}
 	return s.store(ctx, p)
 }
 

@@ -80,6 +80,7 @@ func (f *follower) handBackStranded(ctx context.Context, own *meta.State, h *han
 	for store, targets := range stores {
 		c.held[store] = &holding{LostTargets: targets}
 	}
+	c.announce = func(context.Context) error { return nil } // a store recognizes repetitions itself
 	c.save = func(ctx context.Context, _ map[uint64]uint64) error {
 		h.Deadline = time.Now().Add(handBackTime)
 		return f.s.store(ctx, f.pair)

@@ -31,7 +31,16 @@ var errUnpaired = refusef("this cluster has no primary and no standby: see %s", 
 // answer is lost. Neither cluster can then tell whether the other one serves.
 type handover struct {
 	At        time.Time
-	Successor bool // this cluster was to become the primary
+	Successor bool       // this cluster was to become the primary
+	Omitted   []omission `json:",omitempty"` // with Successor
+}
+
+// omitted returns Omitted. h may be nil.
+func (h *handover) omitted() []omission {
+	if h == nil {
+		return nil
+	}
+	return h.Omitted
 }
 
 const undecidedText = "the switchover was cut off, and it may be that neither cluster serves"
@@ -105,6 +114,10 @@ func (f *follower) switchOver(ctx context.Context) error {
 	if err := f.settle(ctx, 1); err != nil {
 		return err
 	}
+	exclusive, err := f.askOmissions(ctx, nil) // those queues end when the primary yields
+	if err != nil {
+		return err
+	}
 	yielded, err := f.ask(ctx, &request{Op: opYield, Timeout: time.Until(f.pair.Deadline)})
 	if err != nil {
 		return err
@@ -116,8 +129,15 @@ func (f *follower) switchOver(ctx context.Context) error {
 		if err := f.settle(ctx, 2); err != nil {
 			return err
 		}
+		if err := f.compareHalted(ctx); err != nil {
+			return err
+		}
 	}
-	f.pair.Handover = &handover{At: time.Now(), Successor: true}
+	omitted, err := f.askOmissions(ctx, exclusive)
+	if err != nil {
+		return err
+	}
+	f.pair.Handover = &handover{At: time.Now(), Successor: true, Omitted: omitted}
 	if err := f.s.store(ctx, f.pair); err != nil {
 		return err
 	}
@@ -205,7 +225,10 @@ func (s *Service) demote(ctx context.Context, p *pair, r *request) error {
 	if p.Role != meta.Yielding || p.Revision != r.Revision {
 		return refusef("it has ended the switchover")
 	}
-	p.Generation, p.Deadline, p.Forced, p.Replaced, p.progress = p.Generation+1, time.Time{}, false, "", r.Progress
+	if err := s.rememberReplaced(ctx, p); err != nil {
+		return err
+	}
+	p.Generation, p.Deadline, p.Forced, p.progress = p.Generation+1, time.Time{}, false, r.Progress
 	p.Handover, p.Census, p.Unskipped = &handover{At: time.Now()}, censusOf(s.broker.State()), nil
 	p.CutOwn = s.broker.State().LastID()
 	return s.become(ctx, p, meta.Standby)

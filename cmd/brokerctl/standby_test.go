@@ -124,13 +124,17 @@ func TestStandbyCommands(t *testing.T) {
 		t.Error("a standby reports links, which would raise an alert")
 	}
 	east.expect("standby switchover", 0, "run this command on the standby")
-	west.expect("standby switchover -o json", 0, `"changed": true`)
+	east.expect("queues declare scratch --durable=false", 0, "")
+	east.expect("queues publish scratch note", 0, "")
+	west.expect("standby switchover -o json", 0, `(?s)"changed": true.*left out: queue 'scratch' in vhost '/', with 1 messages`)
+	west.expect("losses", 0, `scratch.*left-out`)
 	west.expect(follow+" --if-unpaired", 0, "nothing was changed.*primary")
 	east.expect("standby status --max-lag 1h --wait 1m", 0, "role: +standby")
 	east.expect("standby hand-back --discard", client.ExitUsage, "--yes")
 	west.expect("standby hand-back", client.ExitData, "runs on a standby")
 
 	testmust.Succeed(t, east.Stop())
+	west.expect("standby switchover", client.ExitFailure, "(?s)has the role primary.*the other cluster could not be checked")
 	west.expect("queues publish orders shoes --persistent", 0, "")
 	west.expect("vhosts create late", 0, "")
 	testmust.Succeed(t, west.Stop())

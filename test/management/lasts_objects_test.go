@@ -21,7 +21,7 @@ const (
 	ofConnection   fate = "An exclusive queue ends with the connection that has declared it."
 	undeclarable   fate = "Nobody may declare a name that begins with `amq.`."
 	ofOneCluster   fate = "They are one cluster's own history and work, and stay in that cluster."
-	onlyMessages   fate = "A rescue hands over messages, with the queues that they need. In all else the new primary has the later state."
+	onlyMessages   fate = "A rescue hands over messages, with their queues and the routes of their dead letters. In all else the new primary has the later state."
 	onlyMissing    fate = "A hand-back adds what the primary lacks, and changes nothing that it has."
 	majorityRules  fate = "The cluster's own users, rules and settings stay in force. `rejoin` saves the node's definitions in a file."
 	foreignRoute   fate = "It would change where the cluster's own messages go."
@@ -214,7 +214,7 @@ var lastingObjects = []specimen{
 	bindingSpecimen("bindings to queues", likeTopology, "durable", meta.ToQueue, "plain"),
 	bindingSpecimen("bindings to exchanges", likeTopology, "durable", meta.ToExchange, "transient"),
 	bindingSpecimen("bindings from transient exchanges", likeTopology, "transient", meta.ToQueue, "plain"),
-	bindingSpecimen("bindings from exchanges that both sides have", likeTopology.but(foreignRoute, "rejoin"), "amq.direct", meta.ToQueue, "plain"),
+	bindingSpecimen("bindings from exchanges that both sides have", likeTopology.but(foreignRoute, "rejoin"), "amq.topic", meta.ToQueue, "plain"),
 	delayedSpecimen("delayed messages", lastsAlways, true),
 	delayedSpecimen("delayed messages of transient exchanges", likeTransient, false),
 	{title: "the recent history of exchanges", fates: likeTopology, find: findExchange,

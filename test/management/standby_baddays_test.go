@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/node"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -28,7 +29,12 @@ func (s *site) reconnect() {
 	s.pair = adminv1.NewStandbyServiceClient(s.admin)
 }
 
-func (s *site) rescue() { s.ok(s.pair.RescueMessages(s.ctx, &adminv1.RescueMessagesRequest{})) }
+func (s *site) rescue() {
+	s.t.Helper()
+	r, err := s.pair.RescueMessages(s.ctx, &adminv1.RescueMessagesRequest{})
+	s.must(err)
+	s.must(check.Err(r.GetCheck()))
+}
 
 func (s *site) rejoinAll() {
 	s.t.Helper()

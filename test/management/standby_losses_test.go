@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"google.golang.org/grpc/codes"
 
+	"github.com/brokerd/brokerd/admin/check"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
@@ -52,6 +53,7 @@ func (s *site) handBack(messages uint64) {
 	for _, want := range []uint64{messages, 0} {
 		r, err := s.pair.HandBack(s.ctx, &adminv1.HandBackRequest{})
 		s.must(err)
+		s.must(check.Err(r.GetCheck()))
 		s.equal("messages handed back", r.GetMessages(), want)
 	}
 	s.awaitCopy()

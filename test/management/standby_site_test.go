@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
@@ -206,6 +207,7 @@ func (s *site) takeOver(old *site) {
 	for _, first := range []bool{true, false} {
 		r, err := s.pair.SwitchOver(s.ctx, &adminv1.SwitchOverRequest{})
 		s.must(err)
+		s.must(check.Err(r.GetCheck()))
 		s.equal("the switchover changed the role", r.GetChanged(), first)
 		s.equal("the generation has risen", r.GetStandby().GetGeneration() > before, true)
 	}

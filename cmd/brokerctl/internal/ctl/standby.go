@@ -93,6 +93,14 @@ func (c *Call) report(o output.Object, lines ...string) error {
 	return c.Println(strings.Join(lines, "\n"))
 }
 
+// reportChecked is report for what a command has done even if its check fails.
+func (c *Call) reportChecked(result *adminv1.Check, o output.Object, lines ...string) error {
+	if err := c.report(o, lines...); err != nil {
+		return err
+	}
+	return c.checked(result)
+}
+
 func (c *Call) duration(flag string) time.Duration {
 	return time.Duration(*c.Cmd.Flags().Lookup(flag).Value.(*Duration))
 }
@@ -140,6 +148,9 @@ func runStandbyFollow(c *Call) (err error) {
 		return err
 	}
 	c.WarnAll(r.GetWarnings())
+	if err := c.checked(r.GetCheck()); err != nil {
+		return err
+	}
 	return c.done(pairObject(r.GetStandby()), "this cluster follows %s; %s shows how far the copy is", r.GetStandby().GetPartner(),
 		shell.Offer(c.ClusterID(), "standby status"))
 }
@@ -213,7 +224,8 @@ func checkLag(s *adminv1.Standby, limit time.Duration) error {
 var standbySwitchover = Verb{
 	Use: "switchover", Short: "Make this standby the primary, and the primary its standby, without loss",
 	Long: "switchover runs on the standby. The primary disconnects its clients, the rest is copied, and the clusters swap their roles.\n" +
-		"It needs a majority of the primary's nodes, and all durable queues. If it is interrupted, run it again.",
+		"It needs a majority of the primary's nodes, and all durable queues. It names the transient queues that it leaves out.\n" +
+		"If it is interrupted, run it again.",
 	Example: "brokerctl standby switchover",
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Var(new(Duration(30*time.Second)), "max-outage", "give up after this time, and let the primary serve again")
@@ -227,6 +239,9 @@ var standbySwitchover = Verb{
 		r, err := c.standbys().SwitchOver(c.Long(), &adminv1.SwitchOverRequest{Timeout: durationpb.New(outage)})
 		if stop(); err != nil {
 			return err
+		}
+		if err := c.checked(r.GetCheck()); err != nil {
+			return fmt.Errorf("this cluster has the role %s, but %w", roleOf(r.GetStandby()), err)
 		}
 		o := pairObject(r.GetStandby(), output.Member{Name: "changed", Value: r.GetChanged()})
 		if !r.GetChanged() {
@@ -251,7 +266,7 @@ var standbyPromote = Verb{
 		if stop(); err != nil {
 			return err
 		}
-		c.WarnAll(r.GetWarnings())
+		c.WarnAll(besides(r.GetCheck(), r.GetWarnings()))
 		s, lines := r.GetStandby(), []string{"This cluster is the primary now."}
 		if !r.GetChanged() {
 			lines[0] = "Nothing was changed: this cluster is the primary."
@@ -269,7 +284,8 @@ var standbyPromote = Verb{
 					shell.Offer(s.GetPartnerId(), "standby rescue"), shell.Offer(s.GetPartnerId(), "standby follow")),
 				fmt.Sprintf("   If it is gone for good, run here: %s", shell.Offer(c.ClusterID(), "standby detach")))
 		}
-		return c.report(pairObject(s, output.Member{Name: "changed", Value: r.GetChanged()}), lines...)
+		// The cluster serves in any case, so the operator needs the next steps.
+		return c.reportChecked(r.GetCheck(), pairObject(s, output.Member{Name: "changed", Value: r.GetChanged()}), lines...)
 	},
 }
 
@@ -294,8 +310,11 @@ var standbyRescue = Verb{
 		for _, d := range r.GetDifferences() {
 			lines = append(lines, "  "+d)
 		}
-		return c.report(output.Object{{Name: "messages", Value: r.GetMessages()}, {Name: "differences", Value: r.GetDifferences()}},
-			append(lines, fmt.Sprintf("To make this cluster the standby, run: %s", shell.Offer(c.ClusterID(), "standby follow")))...)
+		if r.GetCheck().GetFailureCount() == 0 { // follow erases what this cluster has
+			lines = append(lines, fmt.Sprintf("To make this cluster the standby, run: %s", shell.Offer(c.ClusterID(), "standby follow")))
+		}
+		return c.reportChecked(r.GetCheck(),
+			output.Object{{Name: "messages", Value: r.GetMessages()}, {Name: "differences", Value: r.GetDifferences()}}, lines...)
 	},
 }
 
@@ -331,7 +350,7 @@ func runStandbyHandBack(c *Call) error {
 	for _, d := range r.GetDifferences() {
 		lines = append(lines, "Differs, and stays as the primary has it: "+d)
 	}
-	return c.report(output.Object{{Name: "messages", Value: r.GetMessages()}, {Name: "restored", Value: r.GetRestored()},
+	return c.reportChecked(r.GetCheck(), output.Object{{Name: "messages", Value: r.GetMessages()}, {Name: "restored", Value: r.GetRestored()},
 		{Name: "differences", Value: r.GetDifferences()}}, lines...)
 }
 
