@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/admin/definitions"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func TestFindings(t *testing.T) {
