@@ -195,6 +195,10 @@ func TestDelayedRestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t)
 			a := n.connect()
+			if name == "crash" { // a copy of a running journal is no state that a crash can leave
+				must(t, a.DeclareExchange(ExchangeSpec{Name: "late", Type: "x-delayed-message", Durable: true,
+					Arguments: table("x-delayed-type", "direct", "x-queue-type", "classic")}))
+			}
 			n.delayed(a, "direct")
 			start := time.Now().UnixMilli() // as the broker counts
 			n.sendDelayed("late", "k", 0, 800, 300, 1000, 2, 300, 700)

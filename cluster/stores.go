@@ -1,12 +1,15 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
 // An exchange keeps delayed messages, its recent history and deduplication keys in stores: queues
@@ -20,7 +23,7 @@ func (a *Access) proposeExchange(x meta.Exchange, args wire.Table) (meta.Result,
 		return a.propose(c)
 	}
 	effective := a.policies().ForExchange(x.Name, x.Type)
-	if a.storeType(effective, args) != typeQuorum {
+	if b.storeType(a.State(), &x, effective, args) != typeQuorum {
 		return a.propose(c)
 	}
 	if err := b.State().Require(meta.FeatureStores); err != nil {
@@ -28,20 +31,33 @@ func (a *Access) proposeExchange(x meta.Exchange, args wire.Table) (meta.Result,
 			"vhost", x.VHost, "exchange", x.Name, "reason", err)
 		return a.propose(c)
 	}
-	return a.proposeReplicated(&c.Group, placement{leader: b.cluster.Run().Node, size: b.groupSizeBy(effective, args)},
+	leader := cmp.Or(x.Leader, x.Sequencer) // not this node if it drains
+	return a.proposeReplicated(&c.Group, placement{leader: leader, size: b.groupSizeBy(effective, args)},
 		func() (meta.Result, error) { return a.propose(c) })
 }
 
 // storeType returns the queue type for the stores of a new exchange. Other values of the argument
 // are ignored, because RabbitMQ accepts any on an exchange.
-func (a *Access) storeType(effective policy.Effective, args wire.Table) string {
+func (b *Broker) storeType(s *meta.State, x *meta.Exchange, effective policy.Effective, args wire.Table) string {
 	if v, ok := effective.Get(policyQueueType); ok {
 		return v.Text
 	}
 	if v, _ := args.Get(argQueueType); v.Str == typeQuorum || v.Str == typeClassic {
 		return v.Str
 	}
-	return a.broker.queueTypeBy(a.State(), a.vhost)
+	// With one copy, one stopped node would refuse the delayed messages of all others. RabbitMQ's
+	// plugin does not, so its applications ask for no type.
+	if x.Type == exchange.Delayed && upgrade.ReplicatedDelays.In(s) {
+		return typeQuorum
+	}
+	return b.queueTypeBy(s, x.VHost)
+}
+
+// ReplicatesStores reports whether the durable exchange x would get replicated stores if it were
+// declared now.
+func (b *Broker) ReplicatesStores(x *meta.Exchange) bool {
+	args, _ := wire.ParseTable(x.Arguments) // checked when it was declared
+	return b.storeType(b.State(), x, b.Policies(x.VHost).ForExchange(x.Name, x.Type), args) == typeQuorum
 }
 
 // ConvertExchange gives the stores of an exchange the type quorum or classic, with their content,

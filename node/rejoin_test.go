@@ -38,7 +38,8 @@ func TestForkAndRejoin(t *testing.T) {
 		q.channel(t, 1).declare("foreign", amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
 		q.channel(t, 1).declare("work", nil)
 		ch.declare("retry", amqp.Table{"x-message-ttl": 3000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"})
-		ch.must(ch.ExchangeDeclare("fleeting", "x-delayed-message", true, true, false, false, amqp.Table{"x-delayed-type": "fanout"}))
+		ch.must(ch.ExchangeDeclare("fleeting", "x-delayed-message", true, true, false, false,
+			amqp.Table{"x-delayed-type": "fanout", "x-queue-type": "classic"}))
 		ch.bind("foreign", "", "fleeting")
 		ch.declare("paid", amqp.Table{"x-queue-type": "quorum"})
 		ch.send("", "paid", nil, "a bill")

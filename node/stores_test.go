@@ -146,7 +146,7 @@ func TestConvertExchange(t *testing.T) {
 	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
-		c := newStateful(t)
+		c := newStateful(t, testcluster.UpgradedFrom(t, meta.Release07))
 		c.check(t, 1)
 		ch := c.channel(t, 1)
 		setPolicy := func(pattern string) {

@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
 type exchange struct {
@@ -14,12 +15,13 @@ type exchange struct {
 	meta.Exchange
 }
 
-// exportedExchange returns x with arguments that give its stores the type that they have now.
+// exportedExchange returns x with arguments that give its stores the copies that they have now.
 func exportedExchange(s *meta.State, x *meta.Exchange) *exchange {
 	out := &exchange{Exchange: *x}
 	if stores := s.Stores(x); len(stores) > 0 {
 		args := table(x.Arguments)
-		if _, typed := args.Get(queueType); typed || stores[0].Group != 0 {
+		byDefault := stores[0].Role() == meta.RoleDelay && upgrade.ReplicatedDelays.In(s)
+		if _, typed := args.Get(queueType); typed || (stores[0].Group != 0 && !byDefault) {
 			out.Arguments = args.Set(queueType, wire.String(stores[0].StorageType())).Encode()
 		}
 	}

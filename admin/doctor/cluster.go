@@ -45,8 +45,8 @@ func (d *diagnosis) singleCopies() {
 	}
 }
 
-// singleStore reports a store that only one node has. That is a warning where the default queue
-// type lets an operator expect copies.
+// singleStore reports a store that only one node has. That is a warning where a default
+// lets an operator expect copies.
 func (d *diagnosis) singleStore(q *meta.Queue, node string) {
 	exchange, _ := q.StoreOf()
 	f := &adminv1.Finding{Vhost: q.VHost, Object: exchange,
@@ -55,13 +55,16 @@ func (d *diagnosis) singleStore(q *meta.Queue, node string) {
 		Remedy: fmt.Sprintf("give it copies (%s, or a policy for exchanges with queue-type)",
 			shell.Offer(d.ClusterID, "exchanges convert", exchange).In(q.VHost))}
 	severity := info
-	switch {
+	switch x := d.Broker.State().Exchange(q.VHost, exchange); {
 	case q.Group != 0:
 		f.Evidence = "the store is of type quorum and has one member"
 		f.Remedy = fmt.Sprintf("give it copies on nodes of your choice; its queue is '%s' (%s)", q.Name, shell.Help("queues add-member"))
 	case d.Broker.QueueTypeIn(q.VHost) == meta.TypeQuorum:
 		severity = warning
 		f.Evidence += ", although the default queue type is quorum"
+	case x != nil && d.Broker.ReplicatesStores(x):
+		severity = warning
+		f.Evidence += ", although a new exchange would get copies"
 	}
 	d.found(severity, f)
 }

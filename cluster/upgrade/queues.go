@@ -76,6 +76,15 @@ func (f *finder) letterCounts() {
 		func(q *meta.Queue, s *policy.Settings) bool { return q.Type == meta.TypeQuorum && s.DeadLetters })
 }
 
+func (f *finder) singleDelayStores() {
+	for q := range f.State.AllQueues() {
+		if q.Role() == meta.RoleDelay && q.Durable && q.Group == 0 {
+			name, _ := q.StoreOf()
+			f.add(q.VHost, "exchange", name, "keeps its delayed messages on one node until it is converted to the type quorum")
+		}
+	}
+}
+
 // countQueues reports each vhost once, for a change that concerns a whole class of queues. A line
 // for each would hide the effects that need a decision.
 func (f *finder) countQueues(class, text string, match func(*meta.Queue) bool) {

@@ -74,6 +74,7 @@ const (
 	MemoryHigh
 	LoneAttempts
 	RepeatedImports
+	ReplicatedDelays
 )
 
 // Row describes a Change.
@@ -246,6 +247,8 @@ var table = [...]Row{
 		Summary:   "A message that has used over half of its delivery limit, and whose last consumer was lost, is delivered alone. A lost consumer counts against only one such message."},
 	RepeatedImports: {Name: "repeated-imports", Release: meta.Release08, find: (*finder).settings,
 		Summary: "With `definitions.skip_if_unchanged = false`, each start imports the definitions, even if they are unchanged."},
+	ReplicatedDelays: {Name: "replicated-delays", Release: meta.Release08, find: (*finder).singleDelayStores,
+		Summary: "A new durable delaying exchange replicates its messages, whatever the default queue type. An existing one keeps its single copy until you convert it, and `doctor` warns of that."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

@@ -67,6 +67,10 @@ func furnished(t *testing.T) *meta.State {
 	queue("m", meta.SessionQueue("device", 1), meta.TypeQuorum, "", typed)
 	queue("s", "log", meta.TypeStream, `"history": "1D"`, nil)
 	queue(meta.ParkingVHost, "parked", meta.TypeQuorum, "", typed.Set(meta.ParkedFor, wire.String("q")))
+	commit(meta.PutVHost{VHost: meta.VHost{Name: "x"}})
+	for name, group := range map[string]uint64{"single": 0, "copied": 1} {
+		commit(meta.DeclareExchange{Exchange: meta.Exchange{VHost: "x", Name: name, Type: "x-delayed-message", Durable: true, Leader: "n1"}, Group: group})
+	}
 	commit(meta.PutUser{User: meta.User{Name: "root", Tags: []string{"protected"}}}, meta.PutUser{User: meta.User{Name: "app"}},
 		limits("", "user-limits", "app", "max-publish-rate"),
 		limits("q", "vhost-limits", "limits", "max-stored-bytes"),
@@ -101,6 +105,7 @@ func TestFindersNameOnlyWhatIsAffected(t *testing.T) {
 		DisconnectedTimeout: "queue patient",
 		DeliveryRates:       "queue paced",
 		SilenceTimeout:      "vhost c",
+		ReplicatedDelays:    "exchange single",
 	} {
 		var names []string
 		for _, e := range s.Effects(c) {

@@ -24,7 +24,8 @@ func TestStoppedNodes(t *testing.T) {
 	address := a.node.Broker().Cluster().Nodes()[0].Address
 	b, c := startClustered(t, "b", address), startClustered(t, "c", address)
 	_, ch := c.amqp()
-	must(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "direct"}))
+	must(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false,
+		amqp.Table{"x-delayed-type": "direct", "x-queue-type": "classic"}))
 	_, ch = a.amqp()
 	_, err := ch.QueueDeclare("q", true, false, false, false, nil)
 	must(t, err)
