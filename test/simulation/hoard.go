@@ -42,7 +42,8 @@ func (h *hoard) admit() {
 }
 
 func (h *hoard) declare(c visit) error {
-	err := c.ExchangeDeclare(entryExchange, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"})
+	args := amqp.Table{"x-delayed-type": "fanout", "x-queue-type": string(pick(h.rng, queues...))}
+	err := c.ExchangeDeclare(entryExchange, "x-delayed-message", true, false, false, false, args)
 	for _, name := range []string{string(classic), string(quorum), string(stream), meta.SessionQueue(subscriberID, 1)} {
 		if err == nil && sinks.has(part(name)) {
 			_, err = c.QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": name, "x-queue-leader-locator": "client-local"})
