@@ -217,7 +217,7 @@ func (s *Store) afterMap(m *mapping) {
 	touch := func(n int64) { s.awaitPages(n, func() error { return m.touch(0, n) }) }
 	switch ext, length := filepath.Ext(m.name), int64(len(m.data)); {
 	case ext == ".sst" && fileID(m.name) > s.lastOldTable:
-		touch(length)
+		s.awaitTable(m)
 		if s.opt.onTouch != nil {
 			s.opt.onTouch()
 		}

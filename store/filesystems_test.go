@@ -6,7 +6,9 @@ import (
 	"errors"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -129,6 +131,67 @@ func TestFileSystemsThatCopyOnWrite(t *testing.T) {
 	must(t, os.Remove(*hog.Load()))
 	awaitRoom(t, disk, 34<<20)
 	checkGoesOn(t, s, <-written)
+}
+
+// TestFileSystemsFillDuringAWrite has btrfs write a table's pages back and fill up after all checks of
+// the store. That store has files from a release which let them be copied.
+func TestFileSystemsFillDuringAWrite(t *testing.T) {
+	disk := testdisk.NewOf(t, "btrfs", fileSystems["btrfs"]).Path
+	if !mapsInPlace(t, disk) {
+		t.Skip("this kernel needs new space for any write through a map")
+	}
+	// A flushed table has the padding, and a compacted one takes less than a page.
+	for name, caller := range map[string]string{"flush": "flushMemtable", "compaction": "subcompact"} {
+		t.Run(name, func(t *testing.T) { fillDuringAWrite(t, disk, caller) })
+	}
+}
+
+func fillDuringAWrite(t *testing.T, disk, caller string) {
+	var armed atomic.Bool
+	hog := make(chan string, 1)
+	opt := Options{Dir: filepath.Join(disk, caller), MinFree: 32 << 20, ValueFile: 16 << 20, MemTable: 512 << 10, tick: 10 * time.Millisecond}
+	opt.onTouch = func() {
+		if calledBy(caller) && armed.CompareAndSwap(true, false) {
+			_ = syncDisk(disk) // it may report earlier writes that had no room
+			hog <- fillUp(t, disk)
+		}
+	}
+	earlier := openAt(t, Options{Dir: t.TempDir()})
+	stored := []*block.Op{put(1, 0, 1, 1, 1024)}
+	must(t, do(t, earlier, stored[0]))
+	closeStore(t, earlier)
+	must(t, os.CopyFS(opt.Dir, os.DirFS(earlier.opt.Dir)))
+
+	s := openAt(t, opt)
+	for _, name := range []string{s.maps.keys.Load().name, s.maps.values.Load().name, s.discardName(), filepath.Join(opt.Dir, "MANIFEST")} {
+		if flags, err := exec.Command("lsattr", name).Output(); err != nil || !strings.Contains(strings.Fields(string(flags))[0], "C") {
+			t.Errorf("%s is copied on write: %s, %v", name, flags, err)
+		}
+	}
+	armed.Store(true)
+	written := writeAndFlush(s, 16, func(string) {})
+	name := <-hog
+	time.Sleep(20 * roomPause) // for Badger's write
+	must(t, os.Remove(name))
+	awaitRoom(t, disk, 34<<20)
+	checkGoesOn(t, s, append(stored, <-written...))
+}
+
+// mapsInPlace reports whether a full btrfs lets a file with chattr +C change through a map.
+func mapsInPlace(t *testing.T, disk string) bool {
+	f, err := os.Create(filepath.Join(disk, "probe"))
+	must(t, err)
+	defer f.Close()
+	must(t, exec.Command("chattr", "+C", f.Name()).Run())
+	_, err = f.Write(zeros[:pageSize])
+	must(t, errors.Join(err, f.Sync()))
+	data, err := unix.Mmap(int(f.Fd()), 0, int(pageSize), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	hog := fillUp(t, disk)
+	fault := (&mapping{f.Name(), data}).touch(0, pageSize)
+	must(t, errors.Join(unix.Munmap(data), os.Remove(hog)))
+	awaitRoom(t, disk, 128<<20)
+	return fault == nil
 }
 
 func syncDisk(disk string) error {

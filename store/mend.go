@@ -75,6 +75,17 @@ func (s *Store) awaitPages(n int64, touch func() error) {
 	})
 }
 
+// awaitTable returns when Badger can fill a new table. btrfs moves a file of less than a page into its
+// metadata when it writes that back, and the file loses its allocated space. So such a one is not touched.
+func (s *Store) awaitTable(m *mapping) {
+	length := int64(len(m.data))
+	if s.inPlace && length < pageSize {
+		s.retry(func() error { return s.roomToRewrite(length) })
+		return
+	}
+	s.awaitPages(length, func() error { return m.touch(0, length) })
+}
+
 // awaitNextMemtable returns when Badger can open the log of its next memtable. After a failure it
 // would have no memtable, and end the process.
 func (s *Store) awaitNextMemtable() {

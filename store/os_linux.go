@@ -119,13 +119,50 @@ func allocate(f *os.File, from, to int64) error {
 	}
 }
 
-// copiesOnWrite reports whether dir is on a file system that never changes a page in its place.
-func copiesOnWrite(dir string) bool {
-	const zfsMagic = 0x2fc12fc1
+// fileSystemOf returns the magic number of the file system of dir, or 0.
+func fileSystemOf(dir string) uint32 {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil {
-		return false
+		return 0
 	}
-	kind := uint32(fs.Type)
+	return uint32(fs.Type)
+}
+
+// copiesOnWrite reports whether dir is on a file system that may need new space to change a page.
+func copiesOnWrite(dir string) bool {
+	const zfsMagic = 0x2fc12fc1
+	kind := fileSystemOf(dir)
 	return kind == unix.BTRFS_SUPER_MAGIC || kind == unix.BCACHEFS_SUPER_MAGIC || kind == zfsMagic
+}
+
+// overwriteInPlace has btrfs change the future files of the directories in their allocated places. It
+// reports false for other file systems.
+func overwriteInPlace(dirs ...string) (bool, error) {
+	for _, dir := range dirs {
+		if fileSystemOf(dir) != unix.BTRFS_SUPER_MAGIC {
+			return false, nil
+		}
+		if err := setNoCOW(dir); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// setNoCOW does what chattr +C does.
+func setNoCOW(dir string) error {
+	const noCOW = 0x00800000 // FS_NOCOW_FL, see ioctl_iflags(2)
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	flags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+	if err == nil && flags&noCOW == 0 {
+		err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(flags|noCOW))
+	}
+	if err != nil {
+		return &os.PathError{Op: "setting the attributes of", Path: dir, Err: err}
+	}
+	return nil
 }

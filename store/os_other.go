@@ -31,3 +31,5 @@ func dropReadAhead(*os.File, int64) {}
 func writeDirect(string, []byte, int64) error { return errors.ErrUnsupported }
 
 func takeError([]byte) {}
+
+func overwriteInPlace(...string) (bool, error) { return false, nil }

@@ -63,7 +63,7 @@ func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 		return nil, err
 	}
 	for _, repair := range []func(*damage) error{s.resumeSalvage, s.renameStrays, s.dropCached, s.repairKeys, s.repairLogs,
-		s.repairTables, s.trimDiscards} {
+		s.repairTables, s.trimDiscards, s.renewManifest} {
 		if err := repair(d); err != nil {
 			return nil, err
 		}

@@ -4,10 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
+	"github.com/dgraph-io/badger/v4"
+
 	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/syserr"
 )
 
@@ -27,8 +31,10 @@ import (
 // gate (gate.go).
 //
 // Allocation is no guarantee. Some file systems have none, and one that copies on write needs new
-// space whenever a page changes. There the touch of each page (mend.go) finds the disk full, and
-// roomToRewrite covers the time from the touch to Badger's write.
+// space whenever a page changes. Open turns that off on btrfs (overwriteInPlace). This covers an
+// existing store too, because each start creates all files anew that Badger writes through a map.
+// It does not cover a snapshot's pages, or a kernel that asks for new space all the same. So the touch
+// of each page (mend.go) finds such a disk full, and roomToRewrite covers the time until Badger's write.
 
 const (
 	// maxFolio is the largest unit of the page cache. A write through a memory map needs disk space
@@ -82,6 +88,19 @@ func (s *Store) roomToRewrite(n int64) error {
 		return fmt.Errorf("%w: %d bytes free, %d needed where changed pages are copied", ErrNoSpace, free, needed)
 	}
 	return nil
+}
+
+// renewManifest replaces the MANIFEST by a copy, because overwriteInPlace applies only to new files.
+func (s *Store) renewManifest(*damage) error {
+	if !s.inPlace {
+		return nil
+	}
+	name := filepath.Join(s.opt.Dir, badger.ManifestFilename)
+	content, err := diskread.File(name)
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	return durable.Replace(name, content, filePerm)
 }
 
 // spaceError makes the error of a full file system an ErrNoSpace.

@@ -80,8 +80,9 @@ type Store struct {
 	gate      gate
 	unwatch   func() // ends watchMaps
 	maps      mappings
-	// copiesOnWrite says that the file system gives a page new space whenever it changes.
+	// copiesOnWrite says that the file system may give a page new space whenever it changes.
 	copiesOnWrite bool
+	inPlace       bool // see overwriteInPlace
 	// lastOldTable is the highest number of a table at the start. Badger counts on from there.
 	lastOldTable uint64
 	keyLog       *activeLog // the committer's, for the hooks; nil until Badger is open
@@ -157,6 +158,9 @@ func (s *Store) open() (err error) {
 	s.copiesOnWrite = copiesOnWrite(s.opt.Dir)
 	if s.lock, err = lockDir(s.opt.Dir); err != nil {
 		return err
+	}
+	if s.inPlace, err = overwriteInPlace(s.opt.Dir, s.values); err != nil {
+		s.opt.Logger.Warn("the store cannot turn off copy-on-write for its files", "error", err)
 	}
 	if s.unwatch, err = s.watchMaps(); err != nil {
 		return errors.Join(err, filelock.Close(s.lock))
