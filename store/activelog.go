@@ -129,7 +129,10 @@ func (l *activeLog) reserve(n int64) error {
 		return nil
 	}
 	if err := allocate(l.file, max(l.reserved, l.end/maxFolio*maxFolio), to); err != nil {
-		return err
+		// A full XFS also refuses the start of a new log, which is allocated already.
+		if info, statErr := l.file.Stat(); statErr != nil || to > maxFolio || allocated(info) < to {
+			return err
+		}
 	}
 	l.reserved = to
 	return nil

@@ -191,11 +191,11 @@ func (c *committer) flush() error {
 		return nil
 	}
 	err := errors.Join(c.failed, c.txnErr, c.setAnchor())
-	if err == nil && c.s.memtable.full() {
+	bytes := c.size - c.count*entryOverhead
+	if m := c.s.memtable; err == nil && (m.full() || (!c.onlyMarks && m.lacksHeadroom(c.count, bytes))) {
 		err = c.rotate()
 	}
 	if err == nil {
-		bytes := c.size - c.count*entryOverhead
 		err = c.commitTxn(c.txn, logBytes(c.count, bytes), c.values)
 		c.s.memtable.add(c.count, bytes)
 		c.dirtyKeys, c.dirtyValues = true, c.dirtyValues || c.values > 0

@@ -54,14 +54,15 @@ type committer struct {
 	// write, so they keep their order with all ops that take effect.
 	refused opList
 
-	arena    []byte // keys and values of the current group
-	txn      *badger.Txn
-	count    int64 // entries and bytes of txn as Badger counts them
-	size     int64
-	group    []result
-	first    int   // index in group of the first op with entries in txn
-	values   int64 // bytes of txn in the value log
-	userMeta byte  // for the entries of the current op
+	arena     []byte // keys and values of the current group
+	txn       *badger.Txn
+	count     int64 // entries and bytes of txn as Badger counts them
+	size      int64
+	group     []result
+	first     int   // index in group of the first op with entries in txn
+	values    int64 // bytes of txn in the value log
+	userMeta  byte  // for the entries of the current op
+	onlyMarks bool  // the disk is full, so the group may use the memtable's headroom
 	// txnErr fails the rest of the group, after an entry was refused or a transaction has failed.
 	// The next transaction may hold the deletions of an op whose block was in that one.
 	txnErr error
@@ -210,6 +211,7 @@ func (c *committer) commit() {
 	c.arena, c.group, c.first, c.txnErr = c.arena[:0], c.group[:0], 0, nil
 	began, bytes, needSync := time.Now(), 0, false
 	puts, full := c.space()
+	c.onlyMarks = full != nil
 	for full == nil && c.refused.first != nil {
 		op := c.refused.pop()
 		c.group = append(c.group, result{op: op, after: c.s.version.Load()})
@@ -228,7 +230,7 @@ func (c *committer) commit() {
 		}
 		n := putBytes(op)
 		err := c.failed
-		if err == nil && op.Kind != block.OpSync { // which takes no space, and is needed to free some
+		if err == nil && !c.passesFullDisk(op) {
 			err = full
 		}
 		if err == nil && n > 0 && int64(bytes+n) > puts {
@@ -277,6 +279,14 @@ func (c *committer) commit() {
 	if needSync && c.s.opt.Sync == SyncAlways && c.acksLag() {
 		_ = c.syncNow() // fail has recorded any error
 	}
+}
+
+// passesFullDisk reports whether op is written although not even deletions are. A sync takes no space,
+// and is needed to free some. A queue's deliveries wait for its mark, which has the memtable's headroom.
+// The last mark of a queue has no owner, and must not claim to be exact while deletions are missing.
+func (c *committer) passesFullDisk(op *block.Op) bool {
+	awaitedMark := op.Kind == block.OpMark && op.Owner != nil && len(op.With) == 0
+	return op.Kind == block.OpSync || (awaitedMark && !c.s.copiesOnWrite)
 }
 
 // putBytes returns the disk space that op and op.With need, ignoring deletions and marks. Before

@@ -42,6 +42,17 @@ func logBytes(n, bytes int64) int64 { return bytes + n*(pointerLen+logEntryBytes
 // full says that the next transaction may find the memtable full.
 func (m *memtable) full() bool { return max(m.tree, m.log) >= m.size }
 
+// headroom is the part of the memtable and its log that only delivered marks use, on a full disk. It is
+// allocated ahead, so no other program can take it. Each mark lets a queue deliver thousands of messages.
+func (m *memtable) headroom() int64 { return m.size / 16 }
+
+// lacksHeadroom says that a transaction, described as for add, would take some of the headroom.
+func (m *memtable) lacksHeadroom(n, bytes int64) bool {
+	after := *m
+	after.add(n, bytes)
+	return max(after.tree, after.log) > m.size-m.headroom()
+}
+
 // rotated reports whether id is a new memtable, and resets the counts if so.
 func (m *memtable) rotated(id uint64) bool {
 	if id == m.id {
@@ -111,7 +122,11 @@ func (c *committer) pad(length int) error {
 // commitTxn hands a transaction to Badger, which adds about keys bytes to the memtable's log and
 // values bytes to the value log.
 func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
-	if err := errors.Join(c.reserve(c.keyLog, &c.s.maps.keys, keys), c.reserve(c.valueLog, &c.s.maps.values, values)); err != nil {
+	ahead := c.s.memtable.headroom()
+	if c.onlyMarks {
+		ahead = 0
+	}
+	if err := errors.Join(c.reserve(c.keyLog, &c.s.maps.keys, keys+ahead), c.reserve(c.valueLog, &c.s.maps.values, values)); err != nil {
 		return err
 	}
 	ts := c.s.version.Add(1)

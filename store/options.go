@@ -41,7 +41,7 @@ type Options struct {
 	// leave less fails its puts with ErrNoSpace: at least ValueFile, default 64 MiB.
 	// Half of it is for moving live blocks out of files that are mostly garbage, the rest for
 	// Badger to flush a memtable and compact; larger tables raise the floor. Deletions go on below
-	// the floor, down to a quarter of it.
+	// the floor, down to a quarter of it, and delivered marks after that.
 	MinFree int64
 	// LazyInterval is how long lazy ops wait for another commit: default 100 ms, at most 10 s.
 	LazyInterval time.Duration

@@ -141,6 +141,32 @@ func TestDropOnFullDisk(t *testing.T) {
 	testwait.Until(t, "the trouble is not over", func() bool { return s.Trouble() == nil })
 }
 
+// TestMarksOnFullDisk fills the disk when the memtable is about to be replaced, which needs space.
+func TestMarksOnFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, 64<<20)
+	h := newHog(t, disk)
+	s := openAt(t, Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20})
+	for base := uint64(0); !s.memtable.lacksHeadroom(4, 1024); base++ { // the committer rests between ops
+		must(t, do(t, s, put(1, base, 1, 1, 200)))
+	}
+	h.fill()
+	const marks = 400
+	for mark := range uint64(marks) {
+		must(t, do(t, s, &block.Op{Kind: block.OpMark, Queue: 1, Mark: mark + 1}))
+	}
+	if err := do(t, s, &block.Op{Kind: block.OpDelete, Queue: 1, Remove: []block.Desc{{}}}); !errors.Is(err, ErrNoSpace) {
+		t.Errorf("a deletion, which would use up the room for marks: %v", err)
+	}
+	h.release()
+	closeStore(t, s)
+	s = openAt(t, s.opt)
+	defer closeStore(t, s)
+	if got := s.Recovered()[1].Mark; got != marks {
+		t.Errorf("the mark is %d, want %d", got, marks)
+	}
+}
+
 // hog is another program that fills a file system of smallDisk.
 type hog struct {
 	t    *testing.T
