@@ -132,6 +132,7 @@ func (c *conn) begin(f *wire10.Frame) error {
 	if s.ch, err = c.OpenChannel(s.id, s); err != nil {
 		return err
 	}
+	s.ch.Deliveries.RunBy(&s.clock)
 	c.Out.Lock()
 	defer c.Out.UnlockAndWrite()
 	c.sessions[s.id], c.last = s, s

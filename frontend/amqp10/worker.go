@@ -25,10 +25,15 @@ type worker struct {
 	mu    sync.Mutex
 	inbox []byte   // whole frames
 	tasks []func() // they precede the frames
+	// clock stands while frames wait behind a task or another frame, because settlements may be among them.
+	clock frontend.AckClock
 }
 
 func (s *session) add(frame []byte, task func()) {
 	s.conn.CountBacklog(len(frame))
+	if len(s.inbox) == 0 && len(frame) > 0 {
+		s.clock.Stop() // until work begins the last frame of this inbox
+	}
 	if s.inbox = append(s.inbox, frame...); task != nil {
 		s.tasks = append(s.tasks, task)
 	}
@@ -108,6 +113,9 @@ func (s *session) work() {
 		for f := new(wire10.Frame); len(frames) > 0 && !s.conn.Interrupted(); {
 			n, _ := wire10.ParseFrame(frames, math.MaxUint32, f) // the reader has checked it
 			frames = frames[n:]
+			if len(frames) == 0 {
+				s.clock.Start()
+			}
 			if err := s.frame(f); err != nil && !errors.Is(err, frontend.ErrEnding) {
 				s.end(err)
 			}
