@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -98,7 +99,9 @@ func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1
 
 // restoring is one call of RestoreQueue at the node that leads the queue.
 type restoring struct {
-	engine  *queue.Queue
+	engine *queue.Queue
+	// fits returns an error unless the disks have room for so many bytes in flight.
+	fits    func(bytes int) error
 	shift   int64 // milliseconds since the messages were saved
 	began   int64 // Unix milliseconds
 	parts   requestReader
@@ -156,6 +159,8 @@ func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue,
 	}
 	r := &restoring{engine: engine, shift: svc.ageOf(first), began: svc.broker.Cluster().Clock().Time().UnixMilli(), keysFollow: first.GetKeysFollow(),
 		parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}, skip: skip}
+	def := svc.broker.State().QueueByID(engine.ID())
+	r.fits = func(bytes int) error { return svc.checkRoom(def, bytes) }
 	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
 	r.receipt = queue.NewReceipt(1, 1)
 	r.receipt.Add() // for End
@@ -265,12 +270,25 @@ func (r *restoring) restore(ctx context.Context, count uint32, records []byte) e
 }
 
 func (r *restoring) publish(ctx context.Context, p *queue.Publication) error {
-	if err := r.flow.take(ctx, p.Block.Size()); err != nil {
+	taken, err := r.flow.take(ctx, p.Block.Size())
+	if err != nil {
+		return err
+	}
+	if err := r.fits(taken); err != nil {
 		return err
 	}
 	r.count += uint64(p.Block.Count)
 	p.Flow = &r.flow
 	r.engine.Restorer().Add(r.receipt.Track(p), r.parts.past, r.keysFollow)
+	return nil
+}
+
+// checkRoom ends a restore before it takes the space that a Raft log needs for acknowledgements. The
+// store of a classic queue refuses messages by itself.
+func (svc *backupService) checkRoom(q *meta.Queue, bytes int) error {
+	if svc.broker.Cluster().DiskRoom().Hopeless(diskroom.DemandOf(q, bytes, true)) {
+		return status.Error(codes.FailedPrecondition, "a node is low on disk: add space, and restore again")
+	}
 	return nil
 }
 
@@ -294,20 +312,21 @@ func (f *restoreFlow) Done(n int) {
 // Behind is a no-op: a restore does not wait for consumers.
 func (f *restoreFlow) Behind(bool) {}
 
-// take waits for room in the budget, and reserves n bytes.
-func (f *restoreFlow) take(ctx context.Context, n int) error {
+// take waits for room in the budget, and reserves n bytes. It returns how many are in flight then.
+func (f *restoreFlow) take(ctx context.Context, n int) (taken int, _ error) {
 	for {
 		f.mu.Lock()
 		if f.taken < restoreBudget {
 			f.taken += n
+			taken = f.taken
 			f.mu.Unlock()
-			return nil
+			return taken, nil
 		}
 		f.mu.Unlock()
 		select {
 		case <-f.freed:
 		case <-ctx.Done():
-			return ctx.Err()
+			return 0, ctx.Err()
 		}
 	}
 }

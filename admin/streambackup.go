@@ -164,6 +164,13 @@ func (svc *backupService) restoreStream(ctx context.Context, q *meta.Queue, part
 		if len(runs) == 0 {
 			break
 		}
+		size := 0
+		for _, run := range runs {
+			size += len(run.Records)
+		}
+		if err := svc.checkRoom(q, size); err != nil {
+			return 0, err
+		}
 		last := runs[len(runs)-1]
 		start, next = min(start, runs[0].First), last.First+backup.Offsets(last.Records)
 		if err := s.advance(stream.Request{Op: stream.OpRestore, Runs: runs}, max(next, had)); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // MQTT is what MQTT needs of the cluster beside queues and bindings. Its hub tells the other nodes
@@ -20,10 +21,11 @@ type MQTT struct {
 	act    func(context.Context, *auth.Identity, string) (*Access, error)
 	serves func() bool
 
-	hub    *pubsub.Hub
-	store  *mqttstore.Client
-	budget mqttstore.Budget // of all stores on this node
-	wills  wills
+	hub       *pubsub.Hub
+	store     *mqttstore.Client
+	budget    mqttstore.Budget // of all stores on this node
+	wills     wills
+	unclaimed tasks.Mutex // held while messages are passed on without room; see awaitRoom
 
 	knowsSparkplug atomic.Bool                 // spares each message a look at all nodes
 	awaitsOlder    atomic.Pointer[func() bool] // see KeepDeletionsWhile

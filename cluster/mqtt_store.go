@@ -162,7 +162,8 @@ func (mq *MQTT) newEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
 			(*publish)(ctx, q.VHost, by, data)
 			return mq.tasks.Staying().Err() == nil // a node that stops refuses messages
 		},
-		Deleted: func(id uint64) bool { return mq.cluster.State().Deleted(id) },
+		AwaitRoom: mq.awaitRoom,
+		Deleted:   func(id uint64) bool { return mq.cluster.State().Deleted(id) },
 		Target: func(id uint64) *routing.Queue {
 			def, v := mq.cluster.State().QueueByID(id), routes()
 			if def == nil || v == nil {

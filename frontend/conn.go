@@ -99,6 +99,7 @@ type Conn struct {
 	operator      *history.Client               // see Message.Operator
 	gave          atomic.Int64                  // messages without confirms that were pushed to their first queue since takeTurn last ran
 	backlog       atomic.Int64                  // see CountBacklog
+	claimedDisk   atomic.Int64                  // see ClaimDisk
 	committing    atomic.Int32                  // transactions whose queues have not answered
 	unfinished    atomic.Int32                  // see Publisher.chargeUnfinished
 	openChannels  atomic.Int32

@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
@@ -44,9 +45,13 @@ type tracedCopy struct {
 	*queue.Publication
 }
 
-func publishCopies(list []tracedCopy) {
+// publishCopies leaves out those for which the disks have no room. They can wait nowhere, and the copies
+// of deliveries would take the space that the acknowledgements need.
+func (s *Server) publishCopies(list []tracedCopy) {
 	for _, c := range list {
-		c.to.Handle.Publish(c.Publication)
+		if !s.rations.disk.Hopeless(diskroom.DemandOf(c.to.Def, c.Block.Size(), false)) {
+			c.to.Handle.Publish(c.Publication)
+		}
 	}
 }
 
@@ -146,7 +151,7 @@ func (p *Publisher) trace() {
 	for _, q := range r.targets {
 		routed.Array = append(routed.Array, wire.String(q.Def.Name))
 	}
-	publishCopies(p.c.copies(p.vhost, &tracedMessage{
+	p.c.srv.publishCopies(p.c.copies(p.vhost, &tracedMessage{
 		key:        "publish." + r.exchange,
 		channel:    p.ch.id,
 		exchange:   r.parsed.Exchange,
@@ -215,5 +220,5 @@ func (d *Deliveries) publishTraced() {
 	d.copies = nil
 	d.copied.Store(false)
 	d.mu.Unlock()
-	publishCopies(list)
+	d.c.srv.publishCopies(list)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/budget"
@@ -28,8 +29,9 @@ const (
 type publishBuffer struct {
 	c      *Conn
 	weight atomic.Int64  // bytes of memory in line and lanes; changed under mu
-	forced chan struct{} // closed when all messages must go to their queues at once
+	forced chan struct{} // closed when the messages must pass all quotas and full queues
 	force  func()        // closes forced
+	final  chan struct{} // closed, after forced, when they cannot wait for the disks either
 	work   sync.WaitGroup
 	once   *directCall // nil except in Server.publish
 
@@ -43,7 +45,8 @@ type publishBuffer struct {
 	order   sync.Mutex
 	line    []*parcel
 	client  quota.Client
-	serving bool // serve runs
+	claim   diskroom.Claim // for the next block of line[0]
+	serving bool           // serve runs
 
 	// mu guards the rest. Only piles.mu is taken under it.
 	mu       sync.Mutex
@@ -90,7 +93,8 @@ func (c *Conn) ensurePublishBuffer() *publishBuffer {
 	if c.publishBuffer.Load() == nil {
 		h := &publishBuffer{c: c, forced: make(chan struct{}), lanes: make(map[uint64]*lane), owners: make(map[*Publisher]heldBy)}
 		h.force = sync.OnceFunc(func() { close(h.forced) })
-		h.detached = make(chan struct{})
+		h.final, h.detached = make(chan struct{}), make(chan struct{})
+		h.claim = c.srv.rations.disk.Claim(diskroom.Demand{})
 		h.detach = sync.OnceFunc(func() { close(h.detached) })
 		c.publishBuffer.CompareAndSwap(nil, h)
 	}
@@ -112,7 +116,7 @@ func (p *Publisher) newParcel(size int) *parcel {
 	if p.gathered == 0 && len(p.pending) == 0 {
 		return nil
 	}
-	unlimited := p.slice.Messages == 0 && !p.blockable && (size == 0 || p.c.srv.rations.disk.ample(size))
+	unlimited := p.slice.Messages == 0 && !p.blockable && (size == 0 || p.c.srv.rations.disk.Ample(size))
 	if h := p.c.publishBuffer.Load(); unlimited && (h == nil || h.weight.Load() == 0) {
 		return nil
 	}
@@ -254,13 +258,17 @@ func (h *publishBuffer) serve() {
 			h.order.Unlock()
 			return
 		}
+		hurry := h.forced
+		if h.isForced() {
+			hurry = h.final
+		}
 		w := h.advance()
 		h.order.Unlock()
 		if w.Over != nil {
 			select {
 			case <-w.Over:
 			case <-again.C:
-			case <-h.forced:
+			case <-hurry:
 			}
 		}
 	}
@@ -282,7 +290,7 @@ func (h *publishBuffer) send(b heldBlock) {
 		return
 	}
 	b.Block.Arrive(h.c.Clock().Now())
-	h.c.flow.add(b.Block.Size())
+	h.c.flow.launch(b.Publication)
 	b.to.Handle.Publish(b.Publication)
 }
 

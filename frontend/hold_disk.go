@@ -1,206 +1,211 @@
 package frontend
 
 import (
+	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/quota"
-	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// The disk alarm cannot stop what is in flight. A Raft log cannot refuse it either, and has the
-// acknowledgements behind it. So a node sends its queues no more than the disks can still take, and
-// counts a message once for each queue. The rest waits in its connection's publishBuffer, as for a quota.
-//
-// Half of the node's share is kept for connections that have nothing in flight. Publishers whose queue
-// has no leader thus do not stop those of other queues. A message that needs more than that half may
-// exceed the share, or it would wait for ever on a disk that has room for it. The node has only one
-// of those in flight.
-
-// racers is how many publishers may find room at the same moment without a claim.
-const racers = 16
-
-// diskRoom bounds a node's published bytes in flight by the free disk space. It is safe for concurrent use.
-type diskRoom struct {
-	share  func() (share, room int64)    // Options.DiskShare; may be nil
-	flying atomic.Int64                  // what the flows count, and the claims
-	moved  atomic.Pointer[chan struct{}] // closed when there may be more room; nil unless something waits
-}
-
-// demand is what messages ask of the disks.
-type demand struct {
-	bytes      int64
-	replicated bool // some go to a Raft log
-}
-
-// demandOf returns the demand of size bytes for a queue. A queue without a definition is a stream.
-func demandOf(to *routing.Queue, size int, persistent bool) demand {
-	switch {
-	case to.Def == nil || to.Def.Group != 0:
-		return demand{int64(size), size > 0}
-	case to.Def.Durable && persistent:
-		return demand{bytes: int64(size)}
-	}
-	return demand{}
-}
-
-func blockDemand(to *routing.Queue, b *block.Block) demand {
-	return demandOf(to, b.Size(), b.Persistent > 0)
-}
-
-func (r *diskRoom) limits() (share, room int64) {
-	if r.share == nil {
-		return 0, 0
-	}
-	return r.share()
-}
-
-// ample reports whether n bytes may go to their queues without a claim.
-func (r *diskRoom) ample(n int) bool {
-	limit, _ := r.limits()
-	return limit == 0 || r.flying.Load()+racers*int64(n) <= limit/2
-}
-
-// hopeless reports whether d has to wait until the fullest disk has more room.
-func (r *diskRoom) hopeless(d demand) bool {
-	_, room := r.limits()
-	return d.replicated && room > 0 && d.bytes > room
-}
-
-// claim counts d as in flight, or returns what it has to wait for. The caller takes the bytes off
-// again once its flow has them. It must also try again from time to time.
-func (r *diskRoom) claim(d demand, from *flow) quota.Wait {
-	for moved := (<-chan struct{})(nil); ; moved = r.watch() {
-		limit, room := r.limits()
-		// The store refuses by itself what it has no room for, and keeps the room for deletions.
-		if limit == 0 || d.bytes == 0 || (d.bytes > limit && !d.replicated) {
-			r.flying.Add(d.bytes)
-			return quota.Wait{}
-		}
-		if !from.idle() {
-			limit /= 2
-		} else if d.bytes > limit/2 {
-			limit = min(limit/2+d.bytes, room)
-		}
-		for was := r.flying.Load(); was+d.bytes <= limit; was = r.flying.Load() {
-			if r.flying.CompareAndSwap(was, was+d.bytes) {
-				return quota.Wait{}
-			}
-		}
-		if moved != nil { // it was watched before this look, so no change is missed
-			return quota.Wait{Over: moved, Reason: lowOnDisk, Blocked: r.hopeless(d)}
-		}
-	}
-}
+// A node sends its queues no more than the disks can still take (package diskroom). The rest waits in
+// its connection's publishBuffer, as for a quota. A claim lasts until the connection's flow counts its bytes.
 
 // lowOnDisk is the reason of a wait for room, in the words of the disk alarm.
 const lowOnDisk = "low on disk"
 
-// count adds n bytes, which may be negative, to those in flight.
-func (r *diskRoom) count(n int64) {
-	if n != 0 {
-		r.flying.Add(n)
+var errLowOnDisk = fmt.Errorf("%w: %s", ErrBlocked, lowOnDisk)
+
+// noWait cancels a wait at once.
+var noWait = func() <-chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+func (b heldBlock) demand() diskroom.Demand {
+	d := diskroom.DemandOf(b.to.Def, b.Block.Size(), b.Block.Persistent > 0)
+	if o, ok := b.Flow.(*onward); ok {
+		return d.Plus(o.Demand)
 	}
-	if n < 0 {
-		r.wake()
+	return d
+}
+
+// onward is the queue.Flow of a block for a sequencer. It keeps the room for the copies that the
+// sequencer makes until those have arrived.
+type onward struct {
+	*flow
+	diskroom.Demand
+	left  atomic.Int64 // bytes that Done has yet to return
+	ended atomic.Bool
+}
+
+// Done implements queue.Flow.
+func (o *onward) Done(n int) {
+	o.flow.Done(n)
+	if o.left.Add(-int64(n)) <= 0 && !o.ended.Swap(true) {
+		o.countApart(-o.Bytes)
 	}
 }
 
-// watch returns a channel that the next wake closes.
-func (r *diskRoom) watch() <-chan struct{} {
-	for {
-		if moved := r.moved.Load(); moved != nil {
-			return *moved
-		}
-		r.moved.CompareAndSwap(nil, new(make(chan struct{})))
-	}
-}
-
-func (r *diskRoom) wake() {
-	if moved := r.moved.Load(); moved != nil && r.moved.CompareAndSwap(moved, nil) {
-		close(*moved)
+// countOnward notes the copies of the current message, which has size bytes and goes to a sequencer in b.
+func (p *Publisher) countOnward(b *pendingBlock, size int) {
+	for _, q := range p.route.targets {
+		d := diskroom.DemandOf(q.Def, size, p.props.persist)
+		b.onward = b.onward.Plus(d)
+		p.onward += int(d.Bytes)
 	}
 }
 
 // pass sends the blocks of k on, one by one, until one has to wait for room on the disks. order is held.
 func (h *publishBuffer) pass(k *parcel) quota.Wait {
-	room := &h.c.srv.rations.disk
 	for ; len(k.blocks) > 0; k.blocks = k.blocks[1:] {
 		b := k.blocks[0]
-		var d demand
-		if !h.isForced() {
-			d = blockDemand(b.to, &b.Block)
-		}
-		if w := room.claim(d, &h.c.flow); w.Over != nil {
+		h.claim.Demand = b.demand()
+		again := h.claim.Try(h.c.flow.idle)
+		if again != nil && !tasks.Closed(h.final) {
 			// A client that is about to hear of an alarm needs no second notice.
-			w.Blocked = w.Blocked && !h.c.blockDue.Load() && !h.c.blocked.Load()
-			return w
+			blocked := h.c.srv.rations.disk.Hopeless(h.claim.Demand) && !h.c.blockDue.Load() && !h.c.blocked.Load()
+			return quota.Wait{Over: again, Reason: lowOnDisk, Blocked: blocked}
 		}
-		if !h.enterLane(b) {
+		switch {
+		case h.enterLane(b): // which claims the room again, when the queue has some too
+			h.claim.Withdraw()
+		case again != nil:
+			h.claim.Withdraw()
+			k.weight += b.weight
+			h.sendLast(b)
+		default:
 			k.weight += b.weight
 			h.send(b)
+			h.c.flow.adopt(h.claim)
+			h.claim = h.c.srv.rations.disk.Claim(diskroom.Demand{})
 		}
-		room.count(-d.bytes)
 		k.blocks[0] = heldBlock{}
 	}
 	return quota.Wait{}
 }
 
-// sendInTurn sends a block of a directCall once the disks have room. The call is admitted, so its
-// other queues may have the message already. A wait without a known end thus sends the block too.
-func (h *publishBuffer) sendInTurn(b heldBlock) {
-	room, d := &h.c.srv.rations.disk, blockDemand(b.to, &b.Block)
-	for !h.once.exempt && h.once.ctx.Err() == nil {
-		w := room.claim(d, &h.c.flow)
-		if w.Over == nil {
-			h.send(b)
-			room.count(-d.bytes)
-			return
-		}
-		if w.Blocked {
-			break
-		}
-		select {
-		case <-w.Over:
-		case <-time.After(recheck):
-		case <-h.once.ctx.Done():
-		}
+// sendWhenRoom sends b once the disks have room. See diskroom.Claim.Await for the rest.
+func (h *publishBuffer) sendWhenRoom(b heldBlock, cancel <-chan struct{}, giveUp func() bool) (sent bool) {
+	claim := h.c.srv.rations.disk.Claim(b.demand())
+	if !claim.Await(h.c.flow.idle, cancel, giveUp) {
+		return false
 	}
 	h.send(b)
+	h.c.flow.adopt(claim)
+	return true
+}
+
+// sendInTurn sends a block of a lane.
+func (h *publishBuffer) sendInTurn(b heldBlock) {
+	if !h.sendWhenRoom(b, h.final, nil) {
+		h.sendLast(b)
+	}
+}
+
+// sendLast deals with a block that has no room and can wait no longer. Its connection has ended. It is
+// dropped only if the client still waited for its confirm, and so knows that it must send it again.
+func (h *publishBuffer) sendLast(b heldBlock) {
+	h.c.mu.Lock()
+	clean := errors.Is(h.c.ended, ErrClosedByClient)
+	h.c.mu.Unlock()
+	if _, local := h.c.client.(localClient); clean || local || b.Batch == nil {
+		h.send(b)
+	} else {
+		h.refuse(b)
+	}
+}
+
+// refuse answers blocks in the place of their queues.
+func (h *publishBuffer) refuse(blocks ...heldBlock) {
+	for _, b := range blocks {
+		h.c.flow.launch(b.Publication) // Answer takes it off again
+		b.Chain.Break()
+		b.Answer(queue.ErrUnavailable)
+	}
+}
+
+// awaitDisks lasts while the forced messages of a connection that has ended wait for room. If the node
+// stops, or the cluster stops serving, they have a last moment to take their turns.
+func (h *publishBuffer) awaitDisks(stopping <-chan struct{}) {
+	for s := h.state(); h.weight.Load() > 0 && !tasks.Closed(stopping) && h.clusterServes(); s = h.state() {
+		select {
+		case <-s.progress:
+		case <-time.After(recheck):
+		case <-stopping:
+		}
+	}
+	defer time.AfterFunc(recheck, func() { close(h.final) }).Stop()
+	h.work.Wait()
 }
 
 // claimCommit waits until the disks have room for the whole transaction. release must follow its push.
 func (p *Publisher) claimCommit() (release func(), err error) {
-	room := &p.c.srv.rations.disk
-	if len(p.held) == 0 || room.ample(p.bytes) {
+	room := p.c.srv.rations.disk
+	if len(p.held) == 0 || room.Ample(p.bytes) {
 		return func() {}, nil
 	}
-	var d demand
+	var d diskroom.Demand
 	for i := range p.held {
 		for _, q := range p.held[i].targets {
-			one := demandOf(q, p.bytes, true)
-			d = demand{max(d.bytes, one.bytes), d.replicated || one.replicated}
+			one := diskroom.DemandOf(q.Def, p.bytes, true)
+			d = diskroom.Demand{Bytes: max(d.Bytes, one.Bytes), Replicated: d.Replicated || one.Replicated}
 		}
 	}
-	w := room.claim(d, &p.c.flow)
-	if w.Over != nil {
-		h := p.c.ensurePublishBuffer()
-		p.suspend()
-		defer p.c.Resume()
-		defer h.setAside()()
-		defer h.tell(byQueue, "")
-		for ; w.Over != nil; w = room.claim(d, &p.c.flow) {
-			if w.Blocked {
-				h.tell(byQueue, w.Reason)
-			}
-			select {
-			case <-w.Over:
-			case <-time.After(recheck):
-			case <-p.c.interrupt:
-				return nil, ErrEnding
-			}
+	claim := room.Claim(d)
+	if claim.Try(p.c.flow.idle) != nil {
+		p.ch.owner.Waiting()
+		if !p.c.awaitClaim(&claim) {
+			return nil, ErrEnding
 		}
 	}
-	return func() { room.count(-d.bytes) }, nil
+	return func() { p.c.flow.adopt(claim) }, nil
+}
+
+// awaitClaim stops the reader until a claim succeeds. It returns false if the connection ends first.
+func (c *Conn) awaitClaim(claim *diskroom.Claim) bool {
+	h := c.ensurePublishBuffer()
+	c.Suspend()
+	defer c.Resume()
+	defer h.setAside()()
+	defer h.tell(byQueue, "")
+	return claim.Await(c.flow.idle, c.interrupt, func() bool {
+		h.tell(byQueue, lowOnDisk)
+		return false
+	})
+}
+
+// ClaimDisk waits until the disks have room for n bytes that the protocol writes to a Raft log without
+// a Publisher. Before it blocks it calls waiting, which must bring about the release of earlier claims.
+// The error is that of waiting, or ErrEnding.
+func (c *Conn) ClaimDisk(n int, waiting func() error) error {
+	room := c.srv.rations.disk
+	claim := room.Claim(diskroom.Demand{Bytes: int64(n), Replicated: true})
+	if !room.Ample(n) && claim.Try(c.flow.idle) != nil {
+		if err := waiting(); err != nil {
+			claim.Withdraw()
+			return err
+		}
+		if !c.awaitClaim(&claim) {
+			return ErrEnding
+		}
+	}
+	c.claimedDisk.Add(int64(n))
+	c.flow.countApart(int64(n))
+	c.flow.adopt(claim)
+	return nil
+}
+
+// ReleaseDisk follows ClaimDisk when n of the bytes are written or given up. It must not be called after
+// Client.Release.
+func (c *Conn) ReleaseDisk(n int) {
+	if n > 0 {
+		c.claimedDisk.Add(-int64(n))
+		c.flow.countApart(-int64(n))
+	}
 }

@@ -1,72 +1,50 @@
 package frontend
 
 import (
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/internal/budget"
-	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-func TestClaimsOfDiskRoom(t *testing.T) {
-	const limit = 1 << 20
-	r := &rations{budget: budget.New(1<<30, budget.Patience)}
-	r.disk.share = func() (_, _ int64) { return limit, limit }
-	stalled, fresh := &flow{rations: r}, &flow{rations: r}
-	stalled.add(limit / 2)
-
-	busy := r.disk.claim(demand{1 << 10, true}, stalled)
-	if busy.Over == nil || busy.Blocked {
-		t.Fatalf("a connection with half of the room in flight gets %+v, want it to wait for its turn", busy)
-	}
-	if w := r.disk.claim(demand{limit / 2, true}, fresh); w.Over != nil {
-		t.Errorf("an idle connection waits behind another one: %+v", w)
-	}
-	if w := r.disk.claim(demand{1, true}, fresh); w.Over == nil {
-		t.Error("more than the room is in flight")
-	}
-	if w := r.disk.claim(demand{}, stalled); w.Over != nil {
-		t.Error("a transient message waits for the disk")
-	}
-	if w := r.disk.claim(demand{limit + 1, true}, fresh); !w.Blocked {
-		t.Errorf("a replicated message that exceeds the room gets %+v, want it blocked", w)
-	}
-	if w := r.disk.claim(demand{limit + 1, false}, fresh); w.Over != nil {
-		t.Error("a message that the store can refuse waits for ever")
-	}
-	stalled.Done(limit / 2)
-	if !tasks.Closed(busy.Over) {
-		t.Error("a confirm does not wake those that wait")
-	}
+// roomOf returns the room of a single node.
+func roomOf(bytes int64) *diskroom.Room {
+	r := diskroom.New("node", func() bool { return true })
+	r.SetOwn(bytes)
+	return r
 }
 
-func TestLargeMessageMayExceedTheShare(t *testing.T) {
-	const share = 1 << 20
-	for _, size := range []int64{share * 3 / 4, share + 1, 2 * share} {
-		r := &rations{budget: budget.New(1<<30, budget.Patience)}
-		r.disk.share = func() (_, _ int64) { return share, 5 * share }
-		busy, fresh := &flow{rations: r}, &flow{rations: r}
-		busy.add(share / 2)
-		if w := r.disk.claim(demand{size, true}, fresh); w.Over != nil {
-			t.Errorf("%d bytes wait although the disk has room: %+v", size, w)
+func TestFlowKeepsALoanUntilItsMessageArrives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const room, size = 8 << 20, 6 << 20
+		r := &rations{budget: budget.New(1<<30, budget.Patience), disk: roomOf(room)}
+		f, claim := &flow{rations: r}, r.disk.Claim(diskroom.Demand{Bytes: size, Replicated: true})
+		if claim.Try(f.idle) != nil {
+			t.Fatal("the message waits although the disk has room")
 		}
-		if w := r.disk.claim(demand{size, true}, fresh); w.Over == nil || w.Blocked {
-			t.Errorf("a second message of %d bytes gets %+v, want it to wait for its turn", size, w)
+		f.add(size)
+		f.adopt(claim)
+		time.Sleep(time.Minute) // of fake time, in which the queue has no leader
+		if share, _ := r.disk.Limits(); share != room-size || r.disk.Flying() != 0 {
+			t.Errorf("%d bytes count against a share of %d, want none and the rest of the room", r.disk.Flying(), share)
 		}
-	}
+		f.Done(size)
+		time.Sleep(time.Minute) // of fake time, in which the loan ends
+		if share, _ := r.disk.Limits(); share != room || r.disk.Flying() != 0 {
+			t.Errorf("afterwards, %d bytes count against a share of %d", r.disk.Flying(), share)
+		}
+	})
 }
 
 // With room for one message at a time, all arrive in order, and no claim is left over.
 func TestMessagesTakeTurnsAtTheDisk(t *testing.T) {
 	const n, size = 40, 100 << 10
-	var asked atomic.Int64
-	s := startServer(t, Options{DiskShare: func() (_, _ int64) {
-		asked.Add(1)
-		return size * 3 / 2, size * 3 / 2
-	}})
+	s := startServer(t, Options{DiskRoom: roomOf(size * 5 / 2)})
 	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr + "/")
 	check(err)
 	defer conn.Close()
@@ -91,10 +69,7 @@ func TestMessagesTakeTurnsAtTheDisk(t *testing.T) {
 				t.Fatalf("message %d arrives in place %d", d.Priority, i)
 			}
 		}
-		testwait.Until(t, "nothing is in flight", func() bool { return s.rations.disk.flying.Load() == 0 && s.held() == 0 })
-		if asked.Swap(0) < n {
-			t.Errorf("in a transaction: %t; messages have passed without a look at the room", inTx)
-		}
+		testwait.Until(t, "nothing is in flight", func() bool { return s.rations.disk.Flying() == 0 && s.held() == 0 })
 		_, err = ch.QueueDelete(t.Name(), false, false, false)
 		check(err)
 	}

@@ -103,7 +103,7 @@ func (h *publishBuffer) shed(l *lane, n int) {
 		if b.Batch != nil {
 			b.Batch.Add()
 		}
-		h.send(b)
+		h.sendInTurn(b)
 		h.countShed(size)
 	}
 }
@@ -143,11 +143,11 @@ func (h *publishBuffer) serveLane(l *lane) {
 		for n := granted; n > 0; sent++ {
 			b := blocks[sent]
 			if n < b.Block.Count {
-				h.send(heldBlock{Publication: cutFront(b.Publication, n), to: b.to})
+				h.sendInTurn(heldBlock{Publication: cutFront(b.Publication, n), to: b.to})
 				break
 			}
 			n -= max(b.Block.Count, 1)
-			h.send(b)
+			h.sendInTurn(b)
 			h.pileAtQueue(l.to, -b.weight)
 			h.countShed(-b.shed)
 			h.account(b.from, -b.weight)

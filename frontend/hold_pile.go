@@ -224,11 +224,12 @@ func (c *Conn) awaitPile(ahead func() pile) error {
 	return nil
 }
 
-// hurry ends the wait of drain if cause leaves no time for it. The messages of a Local pass all
-// limits then, so that those of its successor do not overtake them.
+// hurry ends the wait of drain if cause leaves no time for it. The messages of a Local pass quotas
+// and full queues then, so that those of its successor do not overtake them.
 func (h *publishBuffer) hurry(cause error) {
 	if _, local := h.c.client.(localClient); local {
 		h.force()
+		time.AfterFunc(recheck, h.detach) // they may still wait for the disks
 	} else if e, ok := errors.AsType[*wire.Error](cause); errors.Is(cause, errAborted) || (ok && e.Code == wire.ConnectionForced) {
 		h.detach()
 	}
@@ -258,15 +259,15 @@ func (h *publishBuffer) drain() {
 	}
 }
 
-// linger lasts while a connection that has ended has messages. They pass all limits if the node
-// stops or is drained, if the cluster stops serving, or if they are too small for awaitPile and the
-// whole share is used up.
+// linger lasts while a connection that has ended has messages. They pass quotas and full queues if
+// the node stops or is drained, if the cluster stops serving, or if they are too small for awaitPile
+// and the whole share is used up.
 func (h *publishBuffer) linger(stopping <-chan struct{}) {
 	srv := h.c.srv
 	srv.opts.Budget.Count(budget.Held, closedWeight)
 	defer srv.opts.Budget.Count(budget.Held, -closedWeight)
 	detached := h.detached
-	serving := func() bool { return !srv.Refusing() && (h.c.Cluster == nil || h.c.Cluster.State().Serves()) }
+	serving := func() bool { return !srv.Refusing() && h.clusterServes() }
 	for s := h.state(); h.weight.Load() > 0 && !h.isForced() && serving(); s = h.state() {
 		at := h.c.atQuotas()
 		if s.lane != 0 {
@@ -289,6 +290,10 @@ func (h *publishBuffer) linger(stopping <-chan struct{}) {
 		h.pileUp(at, -closedWeight)
 	}
 	h.force()
-	h.work.Wait()
+	h.awaitDisks(stopping)
 	h.detach()
+}
+
+func (h *publishBuffer) clusterServes() bool {
+	return h.c.Cluster == nil || h.c.Cluster.State().Serves()
 }

@@ -257,8 +257,8 @@ func (h *publishBuffer) admitOnce(k *parcel) error {
 		return nil
 	}
 	for _, b := range k.blocks {
-		if h.c.srv.rations.disk.hopeless(blockDemand(b.to, &b.Block)) {
-			return fmt.Errorf("%w: %s", ErrBlocked, lowOnDisk)
+		if h.c.srv.rations.disk.Hopeless(b.demand()) {
+			return errLowOnDisk
 		}
 	}
 	for {

@@ -121,23 +121,47 @@ type directCall struct {
 	failed uint64 // sequence number of the first message that err has kept back, or 0
 	// held and overdue may be nil; see Conn.PublishWill.
 	held, overdue func() context.Context
+	// owned is set for the will of a lost node, and ends when another node is to publish it.
+	owned  context.Context
+	waited bool // for room on the disks
 }
 
-// passOnce waits for the rates, and publishes k either to all its queues or to none.
+// passOnce waits until k is admitted for all its queues, and publishes it.
 func (h *publishBuffer) passOnce(k *parcel) {
 	call := h.once
 	if call.err == nil {
 		call.err = h.admitOnce(k)
+	}
+	if call.err == nil {
+		call.err = h.sendOnce(k.blocks)
 	}
 	if call.err != nil {
 		call.failed = cmp.Or(call.failed, k.from.first)
 		k.Withdraw()
 		return
 	}
-	for _, b := range k.blocks {
-		h.sendInTurn(b)
-	}
 	k.batch.Done()
+}
+
+// sendOnce sends each block of a directCall when the disks have room for it. If the wait ends early,
+// the remaining queues count as having refused their messages. After an error no queue has any.
+func (h *publishBuffer) sendOnce(blocks []heldBlock) error {
+	call := h.once
+	if call.exempt {
+		h.sendWill(blocks)
+		return nil
+	}
+	for i, b := range blocks {
+		if h.sendWhenRoom(b, call.ctx.Done(), func() bool { return true }) {
+			continue
+		}
+		if i == 0 {
+			return cmp.Or(call.ctx.Err(), errLowOnDisk)
+		}
+		h.refuse(blocks[i:]...)
+		break
+	}
+	return nil
 }
 
 // noAnswers is a Confirmer that ignores everything.

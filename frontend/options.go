@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
@@ -99,9 +100,8 @@ type Options struct {
 	// InflightBytes bounds a connection's published bytes that queues have not accepted yet.
 	// Default: 16 MiB.
 	InflightBytes int
-	// DiskShare returns how many such bytes of all connections the disks have room for, and how many
-	// of all nodes; 0 for any number. It must be cheap, and may be nil.
-	DiskShare func() (share, room int64)
+	// DiskRoom bounds such bytes of all connections by the free disk space. Default: no bound.
+	DiskRoom *diskroom.Room
 	// PublisherShare is the percentage of CPU time that publishers without confirms may spend
 	// together on queues whose consumers lag. It applies only while readers saturate all
 	// processors. 100 means no limit. Default: 5.

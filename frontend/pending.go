@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -15,6 +16,7 @@ type pendingBlock struct {
 	buffer *block.Buffer // of the only body, if that is large
 	first  uint64        // sequence number of the first record
 	seqs   []uint64
+	onward diskroom.Demand // of the copies that queue, a sequencer, will make
 
 	counted int              // records that were added to the queue's Inflow
 	from    *routing.Traffic // the exchange of the other records
@@ -157,6 +159,9 @@ func (p *Publisher) take() {
 		b.block.Append(&rec)
 		rec.Deadline = deadline
 		p.bytes += size
+		if r.sequencer != nil {
+			p.countOnward(b, size)
+		}
 	}
 }
 

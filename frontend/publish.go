@@ -52,6 +52,7 @@ type Publisher struct {
 	sealed    int                    // pending[:sealed] accept no more records; see part
 	sequencer *routing.Queue         // routeMemo.sequencer of the last message
 	bytes     int
+	onward    int    // see countOnward
 	first     uint64 // first publish sequence number of the batch; 0 when there is none
 	epoch     uint64 // incremented whenever positions in pending become invalid
 

@@ -82,13 +82,16 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	}
 	var held *parcel
 	if tx == nil { // see admitCommit
-		held = p.newParcel(p.bytes)
+		held = p.newParcel(p.bytes + p.onward)
 	}
 	for i := range p.pending {
 		b := &p.pending[i]
 		p.c.srv.rations.trim(&b.block)
 		pub := &queue.Publication{Block: b.block, Buffer: b.buffer, Batch: batch, Flow: &p.c.flow, Inline: inline,
 			More: inline && p.ch.more, Unawaited: batch == nil}
+		if b.onward.Bytes > 0 {
+			pub.Flow = &onward{flow: &p.c.flow, Demand: b.onward}
+		}
 		if batch != nil {
 			if p.first != 0 && b.seqs == nil && (b.first != batch.First || b.block.Count != int(batch.Last-batch.First+1)) {
 				b.list(b.block.Count)
@@ -101,7 +104,7 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 		}
 		p.countInflow(b)
 		if held == nil || !held.add(b.queue, pub) {
-			p.c.flow.add(pub.Block.Size())
+			p.c.flow.launch(pub)
 			b.queue.Handle.Publish(pub)
 		}
 		*b = pendingBlock{}
@@ -122,7 +125,7 @@ func (p *Publisher) empty() {
 	}
 	p.pending = p.pending[:0]
 	clear(p.byQueue)
-	p.bytes, p.first, p.sealed = 0, 0, 0
+	p.bytes, p.onward, p.first, p.sealed = 0, 0, 0, 0
 	p.gathered, p.bodies, p.forwarded, p.blockable = 0, 0, nil, false
 	p.epoch++
 }

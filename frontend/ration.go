@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
 )
@@ -37,7 +38,7 @@ const rationedMessage = flightCopies * transport.SmallInput
 // rations divides a node's memory for bytes in flight. It is safe for concurrent use.
 type rations struct {
 	budget *budget.Budget
-	disk   diskRoom
+	disk   *diskroom.Room
 	// affordable is how many bytes in flight fit into the spare memory, or 0 if that is not known.
 	affordable atomic.Int64
 	// rivals counts the connections that have bytes in flight or wait for memory. One that does

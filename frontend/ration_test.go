@@ -13,7 +13,7 @@ import (
 // A thousand connections publish to a queue that takes nothing.
 func TestManyPublishersGetRations(t *testing.T) {
 	b := budget.New(128<<20, time.Hour)
-	r := &rations{budget: b}
+	r := &rations{budget: b, disk: roomOf(0)}
 	flows := make([]flow, 1000)
 	for i := range flows {
 		flows[i].limit, flows[i].rations = 16<<20, r
@@ -71,7 +71,7 @@ func TestRationsBeginEarlierWithoutSpareMemory(t *testing.T) {
 
 func TestReadBuffersAreRationedBeforeAnythingIsInFlight(t *testing.T) {
 	b := budget.New(128<<20, time.Hour)
-	r := &rations{budget: b}
+	r := &rations{budget: b, disk: roomOf(0)}
 	for range 1000 {
 		r.CountBuffer(min(r.ForRead(), transport.SmallInput))
 	}

@@ -137,5 +137,6 @@ func (c *Conn) closeAccount() {
 	}
 	c.In.SetRations(nil)
 	c.CountBacklog(-int(c.backlog.Load()))
+	c.ReleaseDisk(int(c.claimedDisk.Load()))
 	c.Account.Close()
 }

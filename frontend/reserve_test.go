@@ -84,7 +84,7 @@ func TestInterleavedBodiesAreBounded(t *testing.T) {
 
 func TestFlowShrinksWithTheNodesShare(t *testing.T) {
 	b := budget.New(32<<20, time.Hour)
-	r := &rations{budget: b}
+	r := &rations{budget: b, disk: roomOf(0)}
 	one, other := &flow{limit: 16 << 20, rations: r}, &flow{limit: 16 << 20, rations: r}
 	one.add(1 << 20)
 	if other.Done(-8 << 20); one.full() {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/contain"
@@ -91,7 +92,10 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}), stopped: make(chan struct{}),
 		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), strangers: make(map[*stranger]struct{}),
 		listeners: transport.Listeners{TCP: opts.TCP, Machine: opts.Machine, SpareDescriptors: opts.SpareDescriptors, Log: log}}
-	s.rations.budget, s.rations.disk.share = opts.Budget, opts.DiskShare
+	s.rations.budget, s.rations.disk = opts.Budget, opts.DiskRoom
+	if s.rations.disk == nil {
+		s.rations.disk = diskroom.New("self", func() bool { return true })
+	}
 	s.shaken.L = &s.mu
 	s.aside.Size = 3 * opts.MaxHandshakes
 	s.roomGates.calls.Size = maxRoomCalls
@@ -276,7 +280,6 @@ func (s *Server) BlockedMildly(reason string) { s.setAlarms(reason, "") }
 func (s *Server) Unblocked() { s.setAlarms("", "") }
 
 func (s *Server) setAlarms(reason, severe string) {
-	defer s.rations.disk.wake() // Options.DiskShare changes with the alarms
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	setAlarm(&s.severe, severe)

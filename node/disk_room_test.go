@@ -24,7 +24,7 @@ func TestLargeMessagesOnANearlyFullDisk(t *testing.T) {
 		ch.send("", "q", nil, "first")
 		c.Nodes[2].FillDisk(78 << 20)
 		time.Sleep(3 * time.Second)
-		if share, room := n.Broker().Cluster().DiskShare(); share >= fits || room <= fits || room >= tooLarge {
+		if share, room := n.Broker().Cluster().DiskRoom().Limits(); share >= fits || room <= fits || room >= tooLarge {
 			t.Fatalf("the node has a share of %d in a room of %d", share, room)
 		}
 		ch.offer("", "q", strings.Repeat("x", fits), 2)()

@@ -299,7 +299,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	o := serverOptions(n.live.Load())
 	o.Budget, o.Outages = n.input, n.broker.Cluster()
 	o.Clock = n.broker.Cluster().Clock()
-	o.DiskShare = n.broker.Cluster().DiskShare
+	o.DiskRoom = n.broker.Cluster().DiskRoom()
 	o.Rules = n.clientRules
 	o.Rabbit43, o.LikeRabbitMQ = n.broker.Rabbit43, n.broker.LikeRabbitMQ
 	o.CountsPartners = n.broker.Admin().ToolsLikeRabbitMQ

@@ -73,7 +73,7 @@ func (n *Node) floor() int64 {
 
 func (n *Node) hasJournal() bool { return n.broker.Leaders().Replicas().Floor() > 0 }
 
-// roomToTell returns the argument of SetDiskRoom for so many bytes. It keeps three binary digits, so
+// roomToTell returns the argument of diskroom.Room.SetOwn for so many bytes. It keeps three binary digits, so
 // that the other nodes seldom need news.
 func roomToTell(room int64) int64 {
 	if room >= unboundedRoom {
@@ -98,7 +98,7 @@ func (n *Node) watchSpace() {
 		wasLow = low
 		if room := roomToTell(free - tightBelow(alarm, n.floor())); room != told {
 			told = room
-			n.broker.Cluster().SetDiskRoom(room)
+			n.broker.Cluster().DiskRoom().SetOwn(room)
 		}
 		limit := tightBelow(alarm, max(n.store.Floor(), n.broker.Leaders().Replicas().Floor()))
 		if short(tight, free-limit, limit) != tight {

@@ -3,6 +3,7 @@ package membership
 import (
 	"slices"
 
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -53,57 +54,42 @@ func (c *Cluster) TightDisks() []string {
 	return nil
 }
 
-// SetDiskRoom broadcasts how many more bytes of published messages this node's disk takes. A full one
-// reports 1, because 0 stands for no bound.
-func (c *Cluster) SetDiskRoom(bytes int64) {
-	n := c.nodes
-	n.mu.Lock()
-	n.room = bytes
-	n.mu.Unlock()
-	n.sendAlarms(n.reached()...)
-	n.reportAlarms()
-}
+// DiskRoom returns the room on the disks of all nodes.
+func (c *Cluster) DiskRoom() *diskroom.Room { return c.nodes.room }
 
-// DiskShare returns the room of the fullest disk, and how many published bytes this node may have in
-// flight so that those of all nodes fit into it. Both are 0 for any number. It takes no lock.
-func (c *Cluster) DiskShare() (share, room int64) {
-	if d := c.nodes.diskShare.Load(); d != nil {
-		return d.share, d.room
-	}
-	return 0, 0
-}
-
-// diskShare holds the results of DiskShare.
-type diskShare struct{ share, room int64 }
-
-// shareOfRoom computes DiskShare. mu is held.
-func (n *nodes) shareOfRoom() *diskShare {
-	least, senders := n.room, int64(1)
-	for _, o := range n.others {
-		if o.up {
-			senders++
-		}
-		if o.room > 0 && (least == 0 || o.room < least) {
-			least = o.room
-		}
-	}
-	return &diskShare{share: (least + senders - 1) / senders, room: least}
-}
-
-// sendAlarms sends this node's alarms to other nodes without waiting for them.
-func (n *nodes) sendAlarms(to ...string) {
+// sendAlarms sends this node's alarms to other nodes without waiting for them. It reports whether
+// their links have taken them.
+func (n *nodes) sendAlarms(to ...string) (sent bool) {
 	n.telling.Lock()
 	defer n.telling.Unlock()
 	n.mu.Lock()
-	own, mild, tight, room := slices.Clone(n.own), n.mild, n.tight, n.room
+	own, mild, tight := slices.Clone(n.own), n.mild, n.tight
 	n.mu.Unlock()
+	sent = true
 	for _, name := range to {
-		n.cluster.links.Notify(name, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: own, Mild: mild, TightDisk: tight, DiskRoom: room}})
+		r := n.room.ReportFor(name)
+		a := &peerv1.Alarms{Names: own, Mild: mild, TightDisk: tight, DiskRoom: r.Room, Lends: r.Lends, DiskGrants: r.Grants}
+		for _, ask := range r.Asks {
+			a.DiskLoans = append(a.DiskLoans, &peerv1.DiskLoan{Id: ask.ID, Bytes: ask.Bytes})
+		}
+		if !n.cluster.links.Notify(name, &peerv1.Notice{Alarms: a}) {
+			sent = false
+		}
 	}
+	return sent
+}
+
+// roomReport returns what a says of the room on the disks.
+func roomReport(a *peerv1.Alarms) diskroom.Report {
+	r := diskroom.Report{Room: a.GetDiskRoom(), Lends: a.GetLends(), Grants: slices.Clone(a.GetDiskGrants())}
+	for _, l := range a.GetDiskLoans() {
+		r.Asks = append(r.Asks, diskroom.Ask{ID: l.GetId(), Bytes: l.GetBytes()})
+	}
+	return r
 }
 
 // reportAlarms passes the alarms of all nodes to Options.Alarmed, because a message published here
-// may be routed to any node. It also updates TightDisks and DiskShare.
+// may be routed to any node. It also updates TightDisks.
 func (n *nodes) reportAlarms() {
 	n.telling.Lock()
 	defer n.telling.Unlock()
@@ -118,7 +104,6 @@ func (n *nodes) reportAlarms() {
 			tight = append(tight, node)
 		}
 	}
-	n.diskShare.Store(n.shareOfRoom())
 	n.mu.Unlock()
 	n.tightDisks.Store(&tight)
 	if slices.Sort(all); n.cluster.opts.Alarmed != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/diskroom"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -18,7 +19,8 @@ import (
 // alarms.
 type nodes struct {
 	cluster      *Cluster
-	reachChanged chan struct{} // capacity 1; see wakeWatcher
+	reachChanged chan struct{}  // capacity 1; see wakeWatcher
+	room         *diskroom.Room // it is not changed with mu or telling held
 
 	mu     sync.Mutex
 	others map[string]*other
@@ -27,7 +29,6 @@ type nodes struct {
 	own   []string // alarms of this node
 	mild  bool     // see SetMildAlarm
 	tight bool     // see SetTightDisk
-	room  int64    // see SetDiskRoom
 	// inquiry is the number of this node's latest inquiry. answering counts the nodes that answered
 	// at the last reviewContact.
 	inquiry   uint64
@@ -41,8 +42,7 @@ type nodes struct {
 	// telling serializes reports of alarms and reachability, so that the last one sent is the
 	// newest. It is locked before mu.
 	telling    sync.Mutex
-	tightDisks atomic.Pointer[[]string]  // written under telling
-	diskShare  atomic.Pointer[diskShare] // written under telling; see DiskShare
+	tightDisks atomic.Pointer[[]string] // written under telling
 }
 
 // other is another node of the cluster.
@@ -66,7 +66,6 @@ type other struct {
 	alarms    []string
 	mild      bool
 	tight     bool
-	room      int64
 	reaches   []string   // the bidirectional peers that it last reported
 	unfit     *Unfitness // why it has closed its link, if it has said so
 	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link
@@ -77,8 +76,10 @@ type other struct {
 }
 
 func newNodes(c *Cluster) *nodes {
-	return &nodes{cluster: c, others: make(map[string]*other), moved: make(chan struct{}), attaching: make(map[uint64]int),
+	n := &nodes{cluster: c, others: make(map[string]*other), moved: make(chan struct{}), attaching: make(map[uint64]int),
 		reachChanged: make(chan struct{}, 1)}
+	n.room = diskroom.New(c.opts.NodeID, func() bool { return c.tasks.Context().Err() != nil || n.sendAlarms(n.reached()...) })
+	return n
 }
 
 // change calls edit under the lock, and wakes all waiters if it returns true.
@@ -140,6 +141,7 @@ func (c *Cluster) Follow(s *meta.State) {
 				c.log.Info("node removed from the cluster", "node", known.Name, "id", name)
 				c.links.Disconnect(name)
 				c.network.Forget(name)
+				n.room.Linked(name, false)
 			}
 			n.reportAlarms()
 		})
@@ -159,13 +161,13 @@ func (c *Cluster) Linked(node string, up bool) {
 		o.advance, o.stuck, o.unfit, o.excuse = o.since, false, nil, 0
 		if !up {
 			o.alarms, o.tight, o.applied, o.unsettled, o.reaches, o.answer = nil, false, 0, 0, nil, 0
-			o.room = 0
 			o.since = o.since.Add(o.grace())
 		}
 		n.reviewContact()
 		n.reviewOutages()
 		return true
 	})
+	n.room.Linked(node, up && c.Member(node))
 	name := c.NodeName(node)
 	if up {
 		c.log.Info("node is reached", "node", name)
@@ -242,10 +244,12 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 			if o := n.others[node]; o != nil {
 				news = !slices.Equal(o.alarms, short)
 				o.alarms, o.mild, o.tight = short, notice.GetAlarms().GetMild(), notice.GetAlarms().GetTightDisk()
-				o.room = notice.GetAlarms().GetDiskRoom()
 			}
 			return false
 		})
+		if c.Member(node) {
+			n.room.Heard(node, roomReport(notice.GetAlarms()))
+		}
 		if news && len(short) > 0 {
 			c.log.Warn("another node has a resource alarm", "node", c.NodeName(node), "short_of", strings.Join(short, " & "))
 		} else if news {

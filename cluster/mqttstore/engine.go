@@ -45,6 +45,9 @@ type Options struct {
 	Deleted func(queue uint64) bool
 	// Target returns a queue, or nil if this node does not know it.
 	Target func(queue uint64) *routing.Queue
+	// AwaitRoom waits until the disks have room for bytes in a queue, or ctx ends. The result is called
+	// when the queue has answered. It may be nil.
+	AwaitRoom func(ctx context.Context, to *routing.Queue, bytes int) (done func())
 	// Routes returns those of the vhost, or nil if that is deleted.
 	Routes func() *routing.VHost
 	Nodes  Nodes

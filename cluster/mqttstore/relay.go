@@ -232,15 +232,26 @@ type outcome struct {
 
 // send publishes parcels once and waits for the answers.
 func (e *Engine) send(to *routing.Queue, round []parcel) outcome {
+	// A queue on a full disk answers only when it has room again.
+	defer time.AfterFunc(time.Second, func() { e.markStuck(to.Def.ID) }).Stop()
 	list := e.publications(to, round)
+	if e.opts.AwaitRoom != nil {
+		bytes := 0
+		for _, p := range list {
+			bytes += p.Block.Size()
+		}
+		done := e.opts.AwaitRoom(e.ctx, to, bytes)
+		defer done()
+		if e.ctx.Err() != nil {
+			return outcome{lost: true}
+		}
+	}
 	receipts := make([]*queue.Receipt, len(list))
 	for i, p := range list {
 		first := p.Origin.First
 		receipts[i] = queue.NewReceipt(first, first+uint64(p.Block.Count)-1)
 		to.Handle.Publish(receipts[i].Track(p))
 	}
-	// A queue on a full disk answers only when it has room again.
-	defer time.AfterFunc(time.Second, func() { e.markStuck(to.Def.ID) }).Stop()
 	o := outcome{open: math.MaxUint64}
 	for _, r := range receipts {
 		result := r.Wait(e.ctx.Done())

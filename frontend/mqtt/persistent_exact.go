@@ -66,6 +66,7 @@ type exact struct {
 	messages   []mqttstore.Message
 	answers    []wiremqtt.Ack // follow the next commit
 	unsaved    int
+	claimed    int           // room on the disks, for messages
 	taken      chan struct{} // if not nil, closed when the worker takes the messages
 	tasks      task
 	working    bool // stays set after a failure
@@ -116,8 +117,19 @@ func (k *persistentSession) load(own *source) error {
 
 func (k *persistentSession) receive(id uint16, r *block.Record, retain bool) error {
 	c, answer := k.conn, wiremqtt.Ack{Type: wiremqtt.TypePubrec, ID: id}
+	claimed := 0
+	if !k.unreleased[id] { // only the reader changes the map
+		// The store claims the room for the copies in the queues when it passes the message on.
+		claimed = r.Len()
+		if retain {
+			claimed *= 2
+		}
+		if err := c.ClaimDisk(claimed, c.publisher.beforeDiskWait); err != nil {
+			return err
+		}
+	}
 	var unretained error
-	if retain && !k.unreleased[id] { // only the reader changes the map
+	if retain && !k.unreleased[id] {
 		unretained = k.retain(r)
 	}
 	switch {
@@ -146,6 +158,9 @@ func (k *persistentSession) receive(id uint16, r *block.Record, retain bool) err
 		size := mqttstore.SizeOf(k.messages[len(k.messages)-1:])
 		k.unsaved += size
 		c.CountBacklog(storeCopies * size)
+		k.claimed += claimed
+	} else {
+		c.ReleaseDisk(claimed)
 	}
 	k.routed = mqttstore.Message{}
 	return k.answer(answer)
@@ -313,7 +328,8 @@ func (k *persistentSession) save() error {
 	w, answers, flights := k.write, k.answers, k.inStage(stageUnsaved)
 	w.State, w.Messages = k.encode(), k.messages
 	defer c.CountBacklog(-storeCopies * mqttstore.SizeOf(w.Messages))
-	k.messages, k.outdated = nil, false
+	defer c.ReleaseDisk(k.claimed)
+	k.messages, k.claimed, k.outdated = nil, 0, false
 	if k.router != nil && k.router.HeldBack(k.saveAgain) {
 		answers = nil
 	} else {

@@ -27,6 +27,7 @@ type publisher struct {
 	last      wiremqtt.Message  // what record was converted from, in memory of its own
 	held      []held
 	heldBytes int
+	claimed   int // room on the disks, for the retained ones of held
 
 	// The outbox's lock guards the rest.
 	answers   []answer        // in the order of their messages, which is the order to send them in

@@ -55,6 +55,12 @@ type held struct {
 // hold is publish for a message that must wait.
 func (p *publisher) hold(a answer, r *block.Record, retain bool) error {
 	h, size := held{answer: a}, packetCost
+	if retain && len(r.Body) > 0 { // a deletion makes room
+		if err := p.conn.ClaimDisk(r.Len(), p.beforeDiskWait); err != nil {
+			return err
+		}
+		p.claimed += r.Len()
+	}
 	if r != nil {
 		h.record = &block.Record{Exchange: r.Exchange, RoutingKey: bytes.Clone(r.RoutingKey), Envelope: bytes.Clone(r.Envelope),
 			Properties: bytes.Clone(r.Properties), Body: bytes.Clone(r.Body)}
@@ -62,7 +68,9 @@ func (p *publisher) hold(a answer, r *block.Record, retain bool) error {
 	}
 	p.conn.CountBacklog(storeCopies * size)
 	if retain {
+		p.conn.Suspend() // the node may have too much on its way to the store
 		h.stored = p.conn.retain(r)
+		p.conn.Resume()
 	}
 	p.held = append(p.held, h)
 	p.heldBytes += size
@@ -72,6 +80,13 @@ func (p *publisher) hold(a answer, r *block.Record, retain bool) error {
 	return p.passHeld()
 }
 
+// beforeDiskWait passes on all that the connection has claimed room for.
+func (p *publisher) beforeDiskWait() error {
+	err := p.passHeld()
+	p.Waiting()
+	return err
+}
+
 // passHeld waits for the store, and routes or refuses the held messages. p may be nil.
 func (p *publisher) passHeld() error {
 	if p == nil || len(p.held) == 0 {
@@ -79,7 +94,8 @@ func (p *publisher) passHeld() error {
 	}
 	list, until := p.held, time.Now().Add(storePatience)
 	defer p.conn.CountBacklog(-storeCopies * p.heldBytes)
-	p.held, p.heldBytes = nil, 0
+	defer p.conn.ReleaseDisk(p.claimed)
+	p.held, p.heldBytes, p.claimed = nil, 0, 0
 	p.conn.pause()
 	defer p.conn.Resume()
 	defer p.Reroute()

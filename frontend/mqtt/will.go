@@ -141,7 +141,7 @@ func (c *conn) routeWill(ctx context.Context, m frontend.Message, stopping <-cha
 		held = true
 		return c.will.patience(longer, stopping)
 	}, func() context.Context {
-		if held { // the quota has used up the time for the confirm
+		if held { // that wait has used up the time for the confirm
 			late := time.AfterFunc(willTimeout, c.claimed.Release)
 			context.AfterFunc(longer, func() { late.Stop() })
 		} else {
@@ -158,7 +158,7 @@ func (c *conn) routeWill(ctx context.Context, m frontend.Message, stopping <-cha
 	})
 }
 
-// patience ends the wait for a quota when the node stops, or soon after the client has returned: the
+// patience ends the wait for a quota or a disk when the node stops, or soon after the client has returned: the
 // will must precede its new messages.
 func (w *will) patience(ctx context.Context, stopping <-chan struct{}) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
@@ -194,8 +194,8 @@ func (c *conn) awaitWill(stopping <-chan struct{}) bool {
 // WillPublisher returns the function by which a node publishes the wills of lost nodes. It needs
 // no listener for MQTT.
 func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) cluster.WillPublisher {
-	return func(ctx context.Context, vhost string, by mqttstore.Author, data []byte) {
-		ctx, cancel := context.WithTimeout(ctx, orphanTimeout)
+	return func(owned context.Context, vhost string, by mqttstore.Author, data []byte) {
+		ctx, cancel := context.WithTimeout(owned, orphanTimeout)
 		defer cancel()
 		var t testament
 		if err := json.Unmarshal(data, &t); err != nil {
@@ -206,7 +206,7 @@ func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) clus
 		if err == nil {
 			err = t.publish(ctx, a, vhost, by, false, func(ctx context.Context, m frontend.Message) error {
 				for {
-					if err := s.PublishWill(ctx, a, user, vhost, m); !errors.Is(err, frontend.ErrUnfit) || !tasks.Sleep(ctx, unfitPause) {
+					if err := s.PublishWill(ctx, owned, a, user, vhost, m); !errors.Is(err, frontend.ErrUnfit) || !tasks.Sleep(ctx, unfitPause) {
 						return err
 					}
 				}

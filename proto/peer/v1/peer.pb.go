@@ -3630,7 +3630,13 @@ type Alarms struct {
 	// The sender's only alarm is for memory, and leaves room for publishers of the stream protocol.
 	Mild bool `protobuf:"varint,3,opt,name=mild,proto3" json:"mild,omitempty"`
 	// How many more bytes of published messages the sender's disk takes; 0 if that is no concern.
-	DiskRoom      int64 `protobuf:"varint,4,opt,name=disk_room,json=diskRoom,proto3" json:"disk_room,omitempty"`
+	DiskRoom int64 `protobuf:"varint,4,opt,name=disk_room,json=diskRoom,proto3" json:"disk_room,omitempty"`
+	// The sender answers disk_loans.
+	Lends bool `protobuf:"varint,5,opt,name=lends,proto3" json:"lends,omitempty"`
+	// The room beyond its share that the sender wants or has of the receiver, for large messages.
+	DiskLoans []*DiskLoan `protobuf:"bytes,6,rep,name=disk_loans,json=diskLoans,proto3" json:"disk_loans,omitempty"`
+	// The ids of the receiver's loans that the sender has granted.
+	DiskGrants    []uint64 `protobuf:"varint,7,rep,packed,name=disk_grants,json=diskGrants,proto3" json:"disk_grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3693,6 +3699,80 @@ func (x *Alarms) GetDiskRoom() int64 {
 	return 0
 }
 
+func (x *Alarms) GetLends() bool {
+	if x != nil {
+		return x.Lends
+	}
+	return false
+}
+
+func (x *Alarms) GetDiskLoans() []*DiskLoan {
+	if x != nil {
+		return x.DiskLoans
+	}
+	return nil
+}
+
+func (x *Alarms) GetDiskGrants() []uint64 {
+	if x != nil {
+		return x.DiskGrants
+	}
+	return nil
+}
+
+// DiskLoan is room for one large message or transaction.
+type DiskLoan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskLoan) Reset() {
+	*x = DiskLoan{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskLoan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskLoan) ProtoMessage() {}
+
+func (x *DiskLoan) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskLoan.ProtoReflect.Descriptor instead.
+func (*DiskLoan) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *DiskLoan) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *DiskLoan) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // DirectReply is a message for a direct reply-to consumer.
 type DirectReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3709,7 +3789,7 @@ type DirectReply struct {
 
 func (x *DirectReply) Reset() {
 	*x = DirectReply{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3721,7 +3801,7 @@ func (x *DirectReply) String() string {
 func (*DirectReply) ProtoMessage() {}
 
 func (x *DirectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3734,7 +3814,7 @@ func (x *DirectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReply.ProtoReflect.Descriptor instead.
 func (*DirectReply) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{41}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DirectReply) GetVhost() []byte {
@@ -4070,13 +4150,21 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x03ask\x18\n" +
 	" \x01(\x04R\x03ask\x12\x16\n" +
 	"\x06answer\x18\v \x01(\x04R\x06answer\x12\x16\n" +
-	"\x06excuse\x18\f \x01(\x04R\x06excuse\"n\n" +
+	"\x06excuse\x18\f \x01(\x04R\x06excuse\"\xdf\x01\n" +
 	"\x06Alarms\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1d\n" +
 	"\n" +
 	"tight_disk\x18\x02 \x01(\bR\ttightDisk\x12\x12\n" +
 	"\x04mild\x18\x03 \x01(\bR\x04mild\x12\x1b\n" +
-	"\tdisk_room\x18\x04 \x01(\x03R\bdiskRoom\"\xae\x01\n" +
+	"\tdisk_room\x18\x04 \x01(\x03R\bdiskRoom\x12\x14\n" +
+	"\x05lends\x18\x05 \x01(\bR\x05lends\x128\n" +
+	"\n" +
+	"disk_loans\x18\x06 \x03(\v2\x19.brokerd.peer.v1.DiskLoanR\tdiskLoans\x12\x1f\n" +
+	"\vdisk_grants\x18\a \x03(\x04R\n" +
+	"diskGrants\"0\n" +
+	"\bDiskLoan\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xae\x01\n" +
 	"\vDirectReply\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +
@@ -4156,7 +4244,7 @@ func file_proto_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(Outcome)(0),                 // 0: brokerd.peer.v1.Outcome
 	(Method)(0),                  // 1: brokerd.peer.v1.Method
@@ -4204,7 +4292,8 @@ var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(*Tally)(nil),                // 43: brokerd.peer.v1.Tally
 	(*Applied)(nil),              // 44: brokerd.peer.v1.Applied
 	(*Alarms)(nil),               // 45: brokerd.peer.v1.Alarms
-	(*DirectReply)(nil),          // 46: brokerd.peer.v1.DirectReply
+	(*DiskLoan)(nil),             // 46: brokerd.peer.v1.DiskLoan
+	(*DirectReply)(nil),          // 47: brokerd.peer.v1.DirectReply
 }
 var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	9,  // 0: brokerd.peer.v1.LinkRequest.operations:type_name -> brokerd.peer.v1.Operation
@@ -4241,7 +4330,7 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	23, // 31: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
 	22, // 32: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
 	45, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
-	46, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
+	47, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
 	44, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
 	42, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
 	36, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
@@ -4256,15 +4345,16 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	37, // 46: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
 	43, // 47: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
 	43, // 48: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
-	7,  // 49: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
-	5,  // 50: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
-	8,  // 51: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
-	6,  // 52: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
-	51, // [51:53] is the sub-list for method output_type
-	49, // [49:51] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	46, // 49: brokerd.peer.v1.Alarms.disk_loans:type_name -> brokerd.peer.v1.DiskLoan
+	7,  // 50: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
+	5,  // 51: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
+	8,  // 52: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
+	6,  // 53: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
+	52, // [52:54] is the sub-list for method output_type
+	50, // [50:52] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_peer_proto_init() }
@@ -4278,7 +4368,7 @@ func file_proto_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_peer_proto_rawDesc), len(file_proto_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
