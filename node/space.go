@@ -21,9 +21,10 @@ const (
 	fillRate = 1 << 20
 	// unboundedRoom is more bytes than publishers can have in flight.
 	unboundedRoom = 1 << 40
-	// ballastPatience is how long the disk must be full before the node releases its ballast. A program
-	// that fills a disk mostly gives up then, and would otherwise take the ballast too.
-	ballastPatience = 2 * time.Second
+	// ballastPatience is how long the disk must be full before the node thinks of releasing its ballast.
+	ballastPatience = time.Second
+	// probeTime is how long the other program gets to show that it is still writing.
+	probeTime = time.Second
 )
 
 // volumeOf returns the size of the file system that has, or will have, a folder of the data directory.
@@ -117,7 +118,8 @@ func (n *Node) watchSpace() {
 }
 
 // keepBallast holds the node's ballast while the disk has room, and releases it when another program
-// has taken the room for acknowledgements, purges and deletions. Taking it never raises the disk alarm.
+// has taken the room for acknowledgements, purges and deletions, and has stopped. Taking it never raises
+// the disk alarm.
 func (n *Node) keepBallast() {
 	if m := n.cfg.Machine; m.Simulator != nil || m.Disposable {
 		return
@@ -126,16 +128,15 @@ func (n *Node) keepBallast() {
 	defer b.Close()
 	tick := clock.NewTicker(time.Second)
 	defer tick.Stop()
+	var probeAt time.Time
 	for hadRoom := time.Now(); tasks.Await(tick.C(), n.stopWatch); {
 		free, floor := n.store.FreeBytes(), n.floor()
 		if free >= floor*3/4 { // messages stop at the floor
-			hadRoom = time.Now()
+			hadRoom, probeAt = time.Now(), time.Time{}
 		}
-		if b.Size() > 0 && time.Since(hadRoom) > ballastPatience {
-			n.log.Warn("the disk is full, so the node releases the space that it has kept for emptying its queues", "disk_free", free, "released", b.Size())
-			if err := b.Release(); err != nil {
-				n.log.Warn("the released space may return late", "error", err)
-			}
+		if b.Size() > 0 && time.Since(hadRoom) > ballastPatience && time.Now().After(probeAt) {
+			n.releaseBallast(&b, probeAt.IsZero())
+			probeAt = time.Now().Add(time.Since(hadRoom) / 4) // so that the probes of a month take half
 		}
 		if !n.broker.Adopted(upgrade.DiskBallast) {
 			continue
@@ -148,5 +149,20 @@ func (n *Node) keepBallast() {
 		if err := b.Grow(size); errors.Is(err, errors.ErrUnsupported) { // after other errors it tries again
 			return
 		}
+	}
+}
+
+// releaseBallast releases b, unless another program would take the space. first is set for the first
+// attempt since the disk is full.
+func (n *Node) releaseBallast(b *volume.Ballast, first bool) {
+	if !b.Probe(func() { tasks.SleepUnless(n.stopWatch, probeTime) }) {
+		if first {
+			n.log.Warn("another program takes all free disk space, so the node keeps its ballast until that stops", "ballast", b.Size())
+		}
+		return
+	}
+	n.log.Warn("the disk is full, so the node releases the space that it has kept for emptying its queues", "released", b.Size())
+	if err := b.Release(); err != nil {
+		n.log.Warn("the released space may return late", "error", err)
 	}
 }

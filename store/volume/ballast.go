@@ -15,6 +15,7 @@ type Ballast struct {
 	Dir  string
 	file *os.File
 	size int64
+	full int64 // the largest size so far
 }
 
 // Size returns the bytes that b holds.
@@ -36,11 +37,31 @@ func (b *Ballast) Grow(size int64) error {
 		}
 		b.file = f
 	}
-	if err := allocate(b.file, size); err != nil {
+	if err := allocate(b.file, b.size, size); err != nil {
 		return errors.Join(err, b.file.Truncate(b.size))
 	}
-	b.size = size
+	b.size, b.full = size, max(b.full, size)
 	return nil
+}
+
+// probeShare is the part of the ballast with which Probe looks for a program that is still writing.
+const probeShare = 128
+
+// Probe reports whether released space would stay free. A program that is still filling the disk would
+// take it all, and none would be left for the time when it has stopped. So Probe gives back only a
+// small part, calls wait, and tries to take that again.
+func (b *Ballast) Probe(wait func()) (unwanted bool) {
+	step := b.full / probeShare
+	if b.size <= step {
+		return true
+	}
+	if b.file.Truncate(b.size-step) != nil {
+		return true // Release may still work
+	}
+	b.size -= step
+	_ = b.file.Sync() // the space may return late, and counts as taken then
+	wait()
+	return b.Grow(b.size+step/2) == nil
 }
 
 // Release gives the space back. It is free on return even where that takes a commit of the file system.

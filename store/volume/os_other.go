@@ -5,4 +5,4 @@ package volume
 import "os"
 
 // allocate is nil, because only Linux is asked to allocate space.
-var allocate func(f *os.File, size int64) error
+var allocate func(f *os.File, from, to int64) error

@@ -3,9 +3,11 @@
 package e2e
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,10 +20,12 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/test/kit/testdisk"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testupgrade"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -219,46 +223,123 @@ func TestFilledVolumesDrain(t *testing.T) {
 	}
 }
 
-// TestWorkerOnFullDisk commits each acknowledgement by itself, on a disk from which another program
-// takes every free byte again and again. The node must admit that its classic queues are stuck.
-func TestWorkerOnFullDisk(t *testing.T) {
-	const n = 25_000
-	disk, address := smallDisk(t, "size=256m"), testnet.FreeAddress(t)
-	b := newBroker(t)
-	b.keepIn(filepath.Join(disk, "data"))
-	b.set("http.listen", address)
-	b.start()
-	backlog(t, b, "q", "quorum", n)
-	testwait.Until(t, "the reserves", func() bool { return b.holdsBallast() && b.diskUsage("replicas") > 10*mib })
-	readiness := func() int {
-		client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
-		r, err := client.Get("http://" + address + "/health/ready")
-		testmust.Succeed(t, err)
-		testmust.Succeed(t, r.Body.Close())
-		return r.StatusCode
-	}
-	leaveFree(t, disk, 0)
-	testwait.Until(t, "readiness after the release", func() bool { return !b.holdsBallast() && readiness() == http.StatusOK })
-	leaveFree(t, disk, 0)
+// fullDiskNode is a node on a small disk that another program can fill.
+type fullDiskNode struct {
+	*broker
+	disk, http string
+}
 
-	ch := b.channel()
-	testmust.Succeed(t, errors.Join(ch.Qos(1, 0, false), ch.Tx()))
-	deliveries, err := ch.Consume("q", "", false, false, false, false, nil)
+func newFullDiskNode(t *testing.T, size string) fullDiskNode {
+	n := fullDiskNode{disk: smallDisk(t, "size="+size), http: testnet.FreeAddress(t)}
+	n.broker = newBroker(t)
+	n.keepIn(filepath.Join(n.disk, "data"))
+	n.set("http.listen", n.http)
+	return n
+}
+
+// readiness returns the status and the text of the node's answer.
+func (n fullDiskNode) readiness(t *testing.T) (int, string) {
+	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	r, err := client.Get("http://" + n.http + "/health/ready")
 	testmust.Succeed(t, err)
-	stuck := time.AfterFunc(patience, b.kill)
+	text, err := io.ReadAll(r.Body)
+	testmust.Succeed(t, errors.Join(err, r.Body.Close()))
+	return r.StatusCode, string(text)
+}
+
+func (n fullDiskNode) awaitUnready(t *testing.T) {
+	testwait.Until(t, "the node says why it is not ready", func() bool {
+		status, why := n.readiness(t)
+		return status == http.StatusServiceUnavailable && strings.Contains(why, "the disk is too full")
+	})
+}
+
+// keepFilling has another program take every free byte until stop is called.
+func (n fullDiskNode) keepFilling(t *testing.T) (stop func()) {
+	f, err := os.CreateTemp(n.disk, "foreign")
+	testmust.Succeed(t, err)
+	leaveFree(t, n.disk, 0)
+	ctx, cancel := context.WithCancel(t.Context())
+	var filling sync.WaitGroup
+	filling.Go(func() {
+		defer f.Close()
+		for part := make([]byte, mib); ctx.Err() == nil; {
+			if _, err := f.Write(part); err != nil {
+				time.Sleep(time.Millisecond) // until its next attempt
+			}
+		}
+	})
+	stop = func() {
+		cancel()
+		filling.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+// commitEach works off a queue, and commits each acknowledgement by itself.
+func (n fullDiskNode) commitEach(t *testing.T, queue string, count int) {
+	ch := n.channel()
+	testmust.Succeed(t, errors.Join(ch.Qos(1, 0, false), ch.Tx()))
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+	testmust.Succeed(t, err)
+	stuck := time.AfterFunc(patience, n.kill)
 	defer stuck.Stop()
-	for i := range n {
+	for i := range count {
 		d, ok := <-deliveries
 		if !ok || errors.Join(d.Ack(false), ch.TxCommit()) != nil {
-			t.Fatalf("the worker stops after %d of %d messages", i, n)
+			t.Fatalf("the worker stops after %d of %d messages", i, count)
 		}
 		stuck.Reset(patience)
-		if i%1000 == 0 {
-			leaveFree(t, disk, 0)
-		}
 	}
-	testwait.Until(t, "the node is not ready", func() bool {
-		leaveFree(t, disk, 0)
-		return readiness() == http.StatusServiceUnavailable
+}
+
+// TestWorkersOnFullDisk has another program take every free byte again and again. Consumers go on, and
+// the node keeps its ballast for the time when that program has stopped.
+func TestWorkersOnFullDisk(t *testing.T) {
+	const count = 25_000
+	n := newFullDiskNode(t, "256m")
+	n.start()
+	backlog(t, n.broker, "quorum", "quorum", count)
+	backlog(t, n.broker, "classic", "classic", count)
+	backlog(t, n.broker, "purged", "classic", 100)
+	testwait.Until(t, "the reserves", func() bool { return n.holdsBallast() && n.diskUsage("replicas") > 10*mib })
+	stop := n.keepFilling(t)
+	testwait.Until(t, "the node looks whether to release its ballast", func() bool { return strings.Contains(n.log(0), "ballast") })
+	takeAll(t, n.channel(), "classic", count)
+	n.commitEach(t, "quorum", count)
+	n.awaitUnready(t)
+
+	stop()
+	testwait.Until(t, "readiness after the release", func() bool {
+		status, _ := n.readiness(t)
+		return !n.holdsBallast() && status == http.StatusOK
 	})
+	inTime(t, n.broker, "a purge", func(ch *amqp.Channel) error {
+		_, err := ch.QueuePurge("purged", false)
+		return err
+	})
+}
+
+// TestWorkersOnFullDiskDuringAnUpgrade has no ballast. The journal of 0.6.0 needs a larger disk.
+func TestWorkersOnFullDiskDuringAnUpgrade(t *testing.T) {
+	for from, size := range map[meta.Release]string{meta.Release06: "640m", meta.Release07: "256m"} {
+		t.Run(from.String(), func(t *testing.T) { newFullDiskNode(t, size).workDuringUpgrade(t, from) })
+	}
+}
+
+func (n fullDiskNode) workDuringUpgrade(t *testing.T, from meta.Release) {
+	const count = 15_000 // more than a reserve of 1 MiB takes
+	testmust.Succeed(t, testupgrade.Prepare(t.Context(), filepath.Join(n.disk, "data"), from))
+	n.start()
+	backlog(t, n.broker, "quorum", "quorum", count)
+	backlog(t, n.broker, "classic", "classic", count)
+	testwait.Until(t, "the journal's reserve", func() bool { return n.diskUsage("replicas") > 6*mib })
+	n.keepFilling(t)
+	takeAll(t, n.channel(), "classic", count)
+	n.commitEach(t, "quorum", count)
+	n.awaitUnready(t)
+	if n.holdsBallast() {
+		t.Error("the upgrade is finished")
+	}
 }
