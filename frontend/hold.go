@@ -82,10 +82,11 @@ type parcel struct {
 // is not full, and then counts its batch down.
 type heldBlock struct {
 	*queue.Publication
-	to     *routing.Queue
-	from   *Publisher
-	weight int
-	shed   int // the part of weight that takes no memory; see publishBuffer.shed
+	to       *routing.Queue
+	from     *Publisher
+	weight   int
+	shed     int  // the part of weight that takes no memory; see publishBuffer.shed
+	confirms bool // its publisher waits for a confirm
 }
 
 // ensurePublishBuffer returns the connection's publishBuffer, which it creates if needed.
@@ -139,7 +140,8 @@ func (k *parcel) add(to *routing.Queue, pub *queue.Publication) bool {
 	if to.Def == nil || to.Def.ID != 0 { // a tap has no ID, and stores nothing
 		k.Cost[quota.Stored] += uint64(b.Size())
 	}
-	k.blocks = append(k.blocks, heldBlock{pub, to, k.from, parcelOverhead + b.Size(), 0})
+	confirms := k.from.mode == ModeConfirm
+	k.blocks = append(k.blocks, heldBlock{Publication: pub, to: to, from: k.from, weight: parcelOverhead + b.Size(), confirms: confirms})
 	return true
 }
 
@@ -148,7 +150,7 @@ func (k *parcel) awaitRoom(in *routing.Queue, batch *queue.Batch, weight int) {
 	if batch != nil {
 		batch.Add()
 	}
-	k.blocks = append(k.blocks, heldBlock{&queue.Publication{Batch: batch}, in, k.from, parcelOverhead + weight, 0})
+	k.blocks = append(k.blocks, heldBlock{Publication: &queue.Publication{Batch: batch}, to: in, from: k.from, weight: parcelOverhead + weight})
 }
 
 // noteForwarded remembers the targets that block publishers, for a message that reaches them by way

@@ -114,7 +114,7 @@ func (h *publishBuffer) sendLast(b heldBlock) {
 	h.c.mu.Lock()
 	clean := errors.Is(h.c.ended, ErrClosedByClient)
 	h.c.mu.Unlock()
-	if _, local := h.c.client.(localClient); clean || local || b.Batch == nil {
+	if _, local := h.c.client.(localClient); clean || local || !b.confirms {
 		h.send(b)
 	} else {
 		h.refuse(b)

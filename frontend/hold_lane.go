@@ -143,7 +143,7 @@ func (h *publishBuffer) serveLane(l *lane) {
 		for n := granted; n > 0; sent++ {
 			b := blocks[sent]
 			if n < b.Block.Count {
-				h.sendInTurn(heldBlock{Publication: cutFront(b.Publication, n), to: b.to})
+				h.sendInTurn(heldBlock{Publication: cutFront(b.Publication, n), to: b.to, confirms: b.confirms})
 				break
 			}
 			n -= max(b.Block.Count, 1)

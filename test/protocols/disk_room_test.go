@@ -330,18 +330,19 @@ func TestRoomOnTheDisksOfACluster(t *testing.T) {
 				s.equal("confirmed", confirm.Wait(), true)
 			}
 		},
-		"large message without a leader": func(s cramped) {
+		"large message that is stuck": func(s cramped) {
 			s.queue("near", "amq.direct", old.Table{"x-queue-type": "classic", "x-queue-leader-locator": "client-local"})
 			s.leave(8 << 20)
 			_, large := s.connect(0)
 			s.ok(s.ch.Confirm(false))
-			s.nodes.Nodes[1].Kill()
-			s.nodes.Nodes[2].Kill()
-			time.Sleep(10 * time.Second) // q loses its leader
+			for _, n := range s.nodes.Nodes[1:] {
+				n.HangDisk()
+				defer n.MendDisk()
+			}
 			publishBytes(large, "amq.topic", 7<<20-1000)
 			time.Sleep(time.Second) // the message is on its way
 			began := time.Now()
-			s.equal("confirmed", publishBytes(s.ch, "amq.direct", 400<<10).Wait(), true)
+			s.equal("confirmed", publishBytes(s.ch, "amq.direct", 100<<10).Wait(), true)
 			s.equal("it has waited", time.Since(began) > time.Second, false)
 		},
 	})
