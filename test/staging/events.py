@@ -75,6 +75,15 @@ def dropping(site: Site, machines: tuple[str, ...], *matches: str) -> Iterator[N
         site.on(name, "nft delete table ip fault")
 
 
+@contextmanager
+def cutting_off(site: Site, node: str) -> Iterator[tuple[str, ...]]:
+    """Separates a node from the other nodes, which it yields. The balancer still reaches all."""
+    others = tuple(other for other in NODES if other != node)
+    with (dropping(site, (node,), *(f"ip saddr {site.machines[other].address}" for other in others)),
+          dropping(site, others, f"ip saddr {site.machines[node].address}")):
+        yield others
+
+
 @event("restart each node, no drain")
 def restart(site: Site) -> None:
     for node in shuffled(site):
@@ -199,9 +208,7 @@ def firewall(site: Site) -> None:
 @event("a node is cut off for 80 s")
 def cut_off(site: Site) -> None:
     node = victim(site)
-    others = tuple(other for other in NODES if other != node)
-    with (dropping(site, (node,), *(f"ip saddr {site.machines[other].address}" for other in others)),
-          dropping(site, others, f"ip saddr {site.machines[node].address}")):
+    with cutting_off(site, node) as others:
         time.sleep(80)  # longer than either broker waits for a silent node
         site.diagnose(down(node), absent=(node,))
         site.diagnose("^(nodes|fitness): .*(majority|reach)", absent=others)

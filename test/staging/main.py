@@ -20,6 +20,7 @@ import report
 from brokers import BROKERS
 from events import EVENTS
 from manual import REPOSITORY
+from outages import OUTAGES
 from staging_site import Site
 
 WORK = REPOSITORY / "dist/staging"
@@ -35,6 +36,7 @@ def parse() -> argparse.Namespace:
     add("--brokers", nargs="+", choices=BROKERS, default=list(BROKERS), help="all by default")
     add("--seeds", nargs="+", type=int, default=[1], help="they choose the nodes and the order of the events")
     add("--events", nargs="+", choices=EVENTS, default=routine, help="by default, those of the manual's table")
+    add("--outages", dest="events", action="store_const", const=OUTAGES, help="the cuts and pauses instead")
     add("--applications", nargs="+", metavar="NAME", help="run only these, such as pika")
     add("--frameworks", type=path, metavar="DIR", help="also run what test/clients/apps/install.sh has put there")
     add("--queue-type", choices=["classic", "quorum"], default="quorum", help="plain brokerd's default")
@@ -63,7 +65,7 @@ def play(options: argparse.Namespace) -> None:
     """Runs one site. The caller has made its namespaces."""
     broker, seed = options.brokers[0], options.seeds[0]
     names = random.Random(seed).sample(options.events, len(options.events))
-    names.sort(key=lambda name: name != "upgrade")  # all others must meet the new release
+    names.sort(key=lambda name: (name != "upgrade", name in OUTAGES))  # all others must meet the new release
     site = Site(options, folder(options, broker, seed), BROKERS[broker])
     try:
         site.set_up()
@@ -107,10 +109,12 @@ def main() -> None:
     titles = {name: event.title for name, event in EVENTS.items()}
     tables = report.tables(runs, titles)
     print(report.details(runs), tables, sep="\n\n")
-    if options.update:
+    if options.update and options.events == OUTAGES:
+        report.update(REPOSITORY / "docs/staging.md", tables, "outages")
+    elif options.update:
         report.update(REPOSITORY / "docs/staging.md", tables)
         report.update(REPOSITORY / "README.md", report.summary(runs))
-    sys.exit("\n".join(report.failures(runs)) or 0)
+    sys.exit("\n".join(report.failures(runs, untimed=OUTAGES)) or 0)
 
 
 if __name__ == "__main__":

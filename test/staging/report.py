@@ -1,7 +1,7 @@
 """The saved results of runs, their tables, and the verdict."""
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from statistics import median
@@ -9,6 +9,7 @@ from statistics import median
 REFERENCE = "rabbitmq"
 NAMES = {"brokerd": "brokerd", "rabbitmq-mode": "RabbitMQ mode", REFERENCE: "RabbitMQ"}
 MARGIN = 1.0  # seconds by which a median pause may exceed the reference's
+DISTURBED = 3.0  # seconds of pause above which a flow has noticed an event; the slowest sends every 2 s
 ENOUGH_SEEDS = 3  # with fewer, a pause depends too much on where a client happened to connect
 
 
@@ -76,16 +77,21 @@ def details(runs: list[Run]) -> str:
 def tables(runs: list[Run], titles: dict[str, str]) -> str:
     """Returns the manual's two tables."""
     def pauses(outcomes: list[Outcome]) -> str:
-        resumed = [o for o in outcomes if o.resumed] or outcomes
+        disturbed = [o for o in outcomes if o.pause > DISTURBED or not o.resumed]
+        share = f"{len(disturbed) / len(outcomes):.0%}"
+        resumed = [o for o in disturbed if o.resumed]
+        if not resumed:
+            return share
         slowest = max(median(o.pause for o in resumed if o.flow == flow) for flow in {o.flow for o in resumed})
-        return f"{median(o.pause for o in outcomes):.1f} / {slowest:.1f}"
+        return f"{share}: {median(o.pause for o in resumed):.1f} / {slowest:.1f}"
 
     def harm(outcomes: list[Outcome]) -> str:
         return " / ".join(harm_counts(outcomes))
 
     brokers, played = brokers_of(runs), events_of(runs)
     texts = []
-    for head, cell in (("pause in seconds: median / slowest flow", pauses), ("stuck flows / lost jobs / duplicates", harm)):
+    for head, cell in (("disturbed flows: their median / slowest pause in seconds", pauses),
+                       ("stuck flows / lost jobs / duplicates", harm)):
         rows = [[head, *(NAMES[broker] for broker in brokers)]]
         for event in (event for event in titles if event in played):
             columns = [select(runs, broker, event) for broker in brokers]
@@ -120,12 +126,12 @@ def markdown(rows: list[list[str]]) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in [rows[0], rule, *rows[1:]])
 
 
-def update(page: Path, text: str) -> None:
-    page.write_text(re.sub(r"(?s)(?<=<!-- results -->\n).*?(?=<!-- end -->)", text, page.read_text()))
+def update(page: Path, text: str, mark: str = "results") -> None:
+    page.write_text(re.sub(rf"(?s)(?<=<!-- {mark} -->\n).*?(?=<!-- end -->)", text, page.read_text()))
 
 
-def failures(runs: list[Run]) -> Iterator[str]:
-    """Yields each way in which brokerd has done worse than it may."""
+def failures(runs: list[Run], untimed: Collection[str] = ()) -> Iterator[str]:
+    """Yields each way in which brokerd has done worse than it may. Pauses do not count in untimed events."""
     for run in runs:
         if not run.complete:
             yield f"{run.broker}, seed {run.seed}: the run is incomplete"
@@ -143,7 +149,7 @@ def failures(runs: list[Run]) -> Iterator[str]:
                     yield f"{broker}, {event}: {outcome.flow} has not resumed"
                 if outcome.safe and outcome.lost:
                     yield f"{broker}, {event}: {outcome.flow} has lost {outcome.lost} jobs"
-            if compare_pauses and ours and theirs:
+            if compare_pauses and event not in untimed and ours and theirs:
                 excess = median(o.pause for o in ours) - median(o.pause for o in theirs)
                 if excess > MARGIN:
                     yield f"{broker}, {event}: the median pause is {excess:.1f} s longer than RabbitMQ's"

@@ -52,13 +52,19 @@ class Site:
         self.package = "old.deb" if "upgrade" in options.events else "new.deb"
         known = libraries() + (frameworks(options.frameworks) if options.frameworks else [])
         by_name = {application.name: application for application in known}
-        self.applications = {name: by_name[name] for name in options.applications or by_name}
-        self.flows: dict[str, Flow] = {
-            f"{a.name}/{name}": flow for a in self.applications.values() for name, flow in a.flows.items()}
+        self.applications: dict[str, Application] = {}
+        self.flows: dict[str, Flow] = {}
+        for name in options.applications or by_name:
+            self.add(by_name[name])
         self.run = Run(options.brokers[0], options.seeds[0])
         self.periods: list[tuple[Outcome, float, float]] = []  # in which each outcome's jobs were sent
         self.began = 0.0  # when the present event did
         self.afterwards = ExitStack()  # what an event undoes once work has resumed
+
+    def add(self, application: Application) -> None:
+        """Makes an application's flows count from now on. It does not start it."""
+        self.applications[application.name] = application
+        self.flows |= {f"{application.name}/{name}": flow for name, flow in application.flows.items()}
 
     def say(self, text: str) -> None:
         for stream in (sys.stdout, sys.stderr):
@@ -130,6 +136,12 @@ cat broker.pem >>{TRUST}.pem""")
             self.say(f"these flows have not started: {stuck}")
             applications = tuple({self.owner(name) for name in stuck})
         raise TimeoutError("applications do not start")
+
+    def complete(self, program: Application) -> None:
+        """Runs a program without flows to its end."""
+        program.start(self.machines["apps"], self.options.apps, self.out)
+        if not wait(program.exited, WORK_LIMIT):
+            raise TimeoutError(f"{program.name} does not end")
 
     def owner(self, flow: str) -> Application:
         return self.applications[flow.split("/")[0]]

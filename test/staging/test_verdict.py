@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from doctor import Finding, mistake
 from flow import Flow
-from report import Outcome, Run, failures, summary
+from report import Outcome, Run, failures, summary, tables
 
 GOOD = Outcome("restart", "pika/quorum", resumed=True, pause=2, duplicates=0, safe=True)
 
@@ -51,6 +51,17 @@ class Summary(unittest.TestCase):
         unpromised = replace(GOOD, safe=False, lost=7)
         runs = [Run("brokerd", 1, True, [GOOD, bad]), Run("brokerd", 2, True, [GOOD, unpromised])]
         self.assertEqual(summary(runs).splitlines()[2:], ["| brokerd | 2.0 | 25% | 1 | 3 | 5 |"])
+
+
+class Tables(unittest.TestCase):
+    def row(self, *outcomes: Outcome) -> str:
+        return tables([Run("brokerd", 1, True, list(outcomes))], {"restart": "restart"}).splitlines()[2]
+
+    def test_untouched_flows_do_not_hide_a_pause(self) -> None:
+        slow = [replace(GOOD, flow=str(pause), pause=pause) for pause in (10, 12, 20)]
+        stuck = replace(GOOD, flow="stuck", resumed=False, pause=135)
+        self.assertEqual(self.row(*[GOOD] * 6, *slow, stuck), "| restart | 40%: 12.0 / 20.0 |")
+        self.assertEqual(self.row(GOOD), "| restart | 0% |")
 
 
 class Verdict(unittest.TestCase):
