@@ -67,6 +67,7 @@ func TestCloneThatStartsFirst(t *testing.T) {
 	t.Parallel()
 	onThree(t, "the member returns", (*three).testMemberPassesClone)
 	onThree(t, "all members return", (*three).testMembersPassClones)
+	onThree(t, "no clone is elected", (*three).testNoCloneIsElected)
 }
 
 // startClone starts a clone of node i, which is down.
@@ -100,21 +101,44 @@ func (c *three) testMemberPassesClone(t *testing.T) {
 	}
 }
 
-// The first member that returns must not elect a clone, although that makes a majority.
+// The members return one by one, so that each meets the clones before it meets the next member. Two
+// that start together would find each other, and expose the clones.
 func (c *three) testMembersPassClones(t *testing.T) {
 	c.channel(t, 2).declare("jobs", nil)
 	c.channel(t, 0).send("", "jobs", nil, "a hat")
 	c.agree()
 	c.stopAll()
 	clones := []*testcluster.Node{c.startClone(0), c.startClone(1), c.startClone(2)}
-	time.Sleep(5 * time.Second) // the clones start first
+	time.Sleep(time.Second) // the clones start first
 	first := c.begin(0)
-	time.Sleep(20 * time.Second) // an election would end meanwhile
-	if slices.ContainsFunc(clones, (*testcluster.Node).Running) {
-		t.Error("a clone serves")
+	for _, member := range c.Nodes[1:] {
+		time.Sleep(10 * time.Second) // the clones reach the previous member meanwhile
+		c.startSoon(member)
 	}
-	c.startSoon(c.Nodes[1], c.Nodes[2])
 	testwait.Until(t, "the first member", first.Running)
 	c.expect(0, "jobs", "a hat")
 	c.agree()
+	if slices.ContainsFunc(clones, (*testcluster.Node).Running) {
+		t.Error("a clone serves")
+	}
+}
+
+// The last member and a clone of another one would be a majority.
+func (c *three) testNoCloneIsElected(t *testing.T) {
+	c.agree()
+	time.Sleep(2 * time.Second) // all logs are equal and on disk, so a clone could win
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
+	clones := []*testcluster.Node{c.startClone(1), c.startClone(2)}
+	for range 30 {
+		time.Sleep(time.Second) // the clones campaign several times
+		if leader := c.node(0).Broker().Meta().Leader(); leader != "" && leader != c.id(0) {
+			t.Fatal("a clone leads the metadata")
+		}
+	}
+	c.startSoon(c.Nodes[1], c.Nodes[2])
+	c.agree()
+	if slices.ContainsFunc(clones, (*testcluster.Node).Running) {
+		t.Error("a clone serves")
+	}
 }

@@ -2,6 +2,7 @@ package network
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -52,6 +53,35 @@ func TestStartingProcessCampaignsOnceItAnswers(t *testing.T) {
 	}
 	starting.Serve()
 	testwait.Until(t, "a connection", func() bool { return campaign() == nil })
+}
+
+// A starting node admits all campaigns until it has read who the members are.
+func TestWatchEndsOnlyUnconfirmedCampaigns(t *testing.T) {
+	t.Parallel()
+	voter := serve(t, Options{Node: "a"})
+	voter.Transport()
+	campaigners := func() (nodes []string) {
+		voter.mu.Lock()
+		defer voter.mu.Unlock()
+		for c := range voter.conns {
+			if c.campaigns {
+				nodes = append(nodes, c.peer.Node)
+			}
+		}
+		return nodes
+	}
+	clone, member := open(t, Options{Node: "clone"}), open(t, Options{Node: "member"})
+	member.TakePlace()
+	for _, n := range []*Network{clone, member} {
+		c, _, err := n.connect(timeout(t), voter.Advertised(), kindRaft, "a", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+	}
+	testwait.Until(t, "both connections", func() bool { return len(campaigners()) == 2 })
+	voter.Watch([]string{"clone", "member"})
+	testwait.Until(t, "the member's connection alone", func() bool { return slices.Equal(campaigners(), []string{"member"}) })
 }
 
 func TestWhoHoldsAPlace(t *testing.T) {
