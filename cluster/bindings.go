@@ -104,6 +104,7 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 	}
 	if a.State().Binding(b) != nil {
 		if a.draft == nil {
+			a.endRenewal(x, b)
 			a.broker.finder.waitAllApplied()
 		}
 		return nil

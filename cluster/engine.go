@@ -135,7 +135,8 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	if q.Durable {
 		o.Features.Lingers = func() bool { return b.Adopted(upgrade.LingeringWrites) }
 	}
-	o.Router.Outdated, o.Host.InOutage, o.Host.Withdrawn = b.cluster.Outdated, b.cluster.InOutage, b.cluster.Withdrawn
+	o.Router.Outdated, o.Host.InOutage = b.cluster.Outdated, b.cluster.InOutage
+	o.Host.LockedOut, o.Host.InDoubt = b.lockedOut, b.inDoubt
 	o.Tenant, o.Features.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
 	o.Router.WhenReachable = b.sender.WhenReachable
 	if o.Durable { // any other queue may end before there is room, and lose what waits

@@ -33,7 +33,7 @@ func checkNotDefault(name string) error {
 }
 
 // DeclareExchange implements exchange.declare (docs/behaviour.md 3.2 to 3.4). A redeclare changes
-// nothing and does not block.
+// nothing and does not block, except in an outage; see renew.
 func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	s.Name = CleanName(s.Name)
 	r := resource{kindExchange, s.Name, a.vhost}
@@ -47,7 +47,9 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 		return err
 	}
 	if x := a.State().Exchange(a.vhost, s.Name); x != nil {
-		return a.redeclareExchange(x, &s)
+		if err := a.redeclareExchange(x, &s); err != nil || a.renew(x) {
+			return err
+		}
 	}
 	if err := a.checkNewExchange(r, &s); err != nil {
 		return err

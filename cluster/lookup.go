@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -62,7 +63,7 @@ func (f *finder) queueError(err error, r resource) error {
 		_ = f.catchUp(r) // the queue is gone even if this fails
 	}
 	if !errors.Is(err, queue.ErrUnavailable) {
-		return clientError(err, r)
+		return f.awaitHolder(err, r)
 	}
 	q := f.cluster.State().Queue(r.vhost, r.name)
 	if q == nil {
@@ -77,7 +78,11 @@ func (f *finder) queueError(err error, r resource) error {
 	}
 	down := wire.Errorf(wire.NotFound, "home node '%s' of %s%s is down or inaccessible", f.cluster.NodeName(q.Leader), durable, r)
 	if q.Durable && q.Leader != f.cluster.NodeID() && !f.cluster.Stopped(q.Leader) {
-		return LeaderAway{error: down}
+		away := LeaderAway{error: down}
+		if upgrade.ReturningClients.In(f.cluster.State()) {
+			away.DownFrom = f.cluster.AwaitedUntil(q.Leader)
+		}
+		return away
 	}
 	if !q.Durable && f.cluster.Awaited(q.Leader, f.timeout) { // the deletion takes a commit
 		return LeaderAway{error: down, Bounded: true}
@@ -92,9 +97,12 @@ func (f *finder) queueError(err error, r resource) error {
 // has failed, or a replicated one with a running majority, which may still be reading its logs.
 type LeaderAway struct {
 	error
-	// Bounded marks a transient queue on a silent node, or a queue on one that has just stopped. Either
-	// state ends in time, so the caller needs no limit of its own.
+	// Bounded marks a transient queue on a silent node, a queue on one that has just stopped, or one that
+	// is reserved for a client that may have left. Each state ends in time, so the caller needs no limit
+	// of its own.
 	Bounded bool
+	// DownFrom, if set, is when the queue's silent node counts as down. The caller's limit starts then.
+	DownFrom time.Time
 }
 
 func (e LeaderAway) Unwrap() error { return e.error }

@@ -40,6 +40,9 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 		q, h, made, err := a.ensureQueue(r, &s, generated)
 		if err == nil {
 			err = a.redeclareQueue(q, &s)
+			if s.Exclusive {
+				err = a.awaitOwner(err, q)
+			}
 		}
 		return h, made, err
 	})

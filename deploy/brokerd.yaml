@@ -436,7 +436,7 @@ cluster:
 #  node_timeout: 5s
 ## How long a node that hangs, is cut off or is unfit is awaited, unless its process is known to have ended. It keeps its queues, their consumers stay, and publishes to them are held. Classic queues on other nodes keep its consumers. Quorum queues and shovels fail over regardless.
 #  silence_timeout: 1m
-## How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet.
+## How long a client's request for a durable classic queue waits if the queue's node has crashed, or has been silent for cluster.silence_timeout. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet.
 #  queue_wait: 1m
 ## Time a topology change (a declare, a bind) may take before the client gets an error.
 #  commit_timeout: 5s

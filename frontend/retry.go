@@ -28,6 +28,9 @@ func (c *Conn) Retry(f func() error) error {
 	}
 	for ; ; err = f() {
 		away, failed := errors.AsType[cluster.LeaderAway](err)
+		if away.DownFrom.After(began) {
+			began = away.DownFrom
+		}
 		waits := away.Bounded || failed && time.Since(began) < c.opts.QueueWait && c.opts.Explicit.Has(upgrade.QueueWait, c.Metadata())
 		if !waits || c.releasing() && c.Cause() == nil {
 			return err

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
@@ -91,6 +92,32 @@ func (cs *consumers) replace(former, c *Consumer, unacked int) {
 	cs.makeReady(c)
 }
 
+// DoubtingReceiver is a Receiver whose client is on another node.
+type DoubtingReceiver interface {
+	// InDoubt reports whether the client may have left unnoticed during an outage. That ends in bounded
+	// time. It must not block.
+	InDoubt() bool
+}
+
+func (cs *consumers) inDoubt(c *Consumer) bool {
+	if r, ok := c.Receiver.(DoubtingReceiver); ok {
+		return r.InDoubt()
+	}
+	return cs.q.opts.Host.InDoubt != nil && cs.q.opts.Host.InDoubt()
+}
+
+// refuse returns the error for a consumer that exclusive use keeps out.
+func (cs *consumers) refuse() error {
+	present := func(c *Consumer) bool { return !cs.inDoubt(c) }
+	if len(cs.list) == 0 || slices.ContainsFunc(cs.list, present) {
+		return ErrExclusiveUse
+	}
+	if cs.q.opts.AutoDelete { // the consumer tries again, and must still find the queue
+		cs.awaitReturn(0)
+	}
+	return ErrHolderInDoubt
+}
+
 // returnTime is how long an auto-delete queue waits for lost consumers, unless a node is awaited.
 var returnTime = 10 * time.Second
 
@@ -138,14 +165,14 @@ func (cs *consumers) cutOff() bool { return cs.missing > 0 && cs.q.inOutage() }
 
 func (q *Queue) inOutage() bool { return q.opts.Host.InOutage != nil && q.opts.Host.InOutage() }
 
-func (q *Queue) withdrawn() bool { return q.opts.Host.Withdrawn != nil && q.opts.Host.Withdrawn() }
+func (q *Queue) lockedOut() bool { return q.opts.Host.LockedOut != nil && q.opts.Host.LockedOut() }
 
 // lockout tells a timer that polls it whether clients have been kept from the queue.
 type lockout struct{ seen time.Time }
 
-// lasts reports whether the node is withdrawn, or was at a call within returnTime.
+// lasts reports whether they are locked out, or were at a call within returnTime.
 func (c *lockout) lasts(q *Queue) bool {
-	if q.withdrawn() {
+	if q.lockedOut() {
 		c.seen = time.Now()
 	}
 	return time.Since(c.seen) < returnTime

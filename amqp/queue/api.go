@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -16,6 +17,9 @@ var (
 	ErrNotEmpty     = errors.New("queue not empty")          // 406: if-empty
 	ErrUnavailable  = errors.New("queue leader unavailable") // the leader cannot be reached
 )
+
+// ErrHolderInDoubt is ErrExclusiveUse where the clients of all consumers in the way may have left.
+var ErrHolderInDoubt = fmt.Errorf("%w", ErrExclusiveUse)
 
 // Handle is the interface to a queue, whichever node leads it. All methods are safe for concurrent
 // use. Publish and Settle never block, and keep the order of the calls from one goroutine.

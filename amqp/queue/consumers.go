@@ -37,7 +37,7 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 		}
 		former := c.former()
 		if former == nil && q.consumers.excludes(c) {
-			err = ErrExclusiveUse
+			err = q.consumers.refuse()
 			return
 		}
 		unacked := 0
@@ -176,7 +176,7 @@ func (cs *consumers) cancel(c *Consumer) {
 	} else if cs.outranked {
 		cs.review()
 	}
-	if c.Lost.Load() || cs.q.withdrawn() {
+	if c.Lost.Load() || cs.q.lockedOut() {
 		cs.awaitReturn(1)
 	}
 	if c.unacked > 0 && !c.Tracked {

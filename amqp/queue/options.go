@@ -158,9 +158,11 @@ type Host struct {
 	// InOutage, if set, reports whether an absent node may still return. A queue that has lost a
 	// consumer counts as used until then. It must not block.
 	InOutage func() bool
-	// Withdrawn, if set, reports whether this node turns all clients away. Their leaving then does not
-	// show that the queue is unused. It must not block.
-	Withdrawn func() bool
+	// LockedOut, if set, reports whether this node or a balancer turns all clients away. Their leaving
+	// then does not show that the queue is unused. It must not block.
+	LockedOut func() bool
+	// InDoubt, if set, is DoubtingReceiver.InDoubt for the clients of this node.
+	InDoubt func() bool
 	// Needed, if set, reports whether the queue counts as used without a consumer. It must not block.
 	Needed func() bool
 	// Lenient, if set, reports whether no delivery counts as failed for now. It must not block.

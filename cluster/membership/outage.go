@@ -26,6 +26,10 @@ type outage struct {
 	limit time.Time // of the current outage
 	until time.Time // end of the wait, at most limit; zero if there is none to speak of
 	back  time.Time // when the node last returned in time
+	// silent is set while the node is silent, without evidence that its process has ended. doubt is
+	// when the doubt after its last silence ends; see doubt.go.
+	silent bool
+	doubt  time.Time
 }
 
 // returned records that the node answers. An absence shorter than brief leaves no trace.
@@ -33,7 +37,7 @@ func (w *outage) returned(now time.Time, brief time.Duration) {
 	if now.Before(w.until) && now.Sub(w.since) >= brief {
 		w.back = now
 	}
-	*w = outage{back: w.back}
+	*w = outage{back: w.back, doubt: w.doubt}
 }
 
 // end stops the wait for good. The node's next process may send beats before it answers.
@@ -47,9 +51,11 @@ func (w *outage) end(now time.Time, brief time.Duration) {
 
 // outages is what can be read of all of them without a lock.
 type outages struct {
-	until   atomic.Pointer[time.Time]    // see InOutage; nil once that has passed
-	woken   atomic.Pointer[time.Time]    // likewise, for the time after a pause of this process
-	overdue atomic.Pointer[[]meta.Owner] // see Overdue; may be nil
+	until    atomic.Pointer[time.Time]    // see InOutage; nil once that has passed
+	woken    atomic.Pointer[time.Time]    // likewise, for the time after a pause of this process
+	overdue  atomic.Pointer[[]meta.Owner] // see Overdue; may be nil
+	doubt    atomic.Pointer[time.Time]    // until which this node is InDoubt; nil once that has passed
+	isolated atomic.Bool                  // a majority of the nodes is silent
 }
 
 // ahead reports whether a time has yet to come. It reads no clock once it has said no.
@@ -81,12 +87,16 @@ func (n *nodes) reviewOutages() {
 		last = slices.MaxFunc([]time.Time{last, w.until, w.back.Add(ReturnTime)}, time.Time.Compare)
 	}
 	c.outages.until.Store(&last)
+	n.reviewIsolation()
 }
 
 // reviewOutage updates the wait for one node. nodes.mu is held.
 func (c *Cluster) reviewOutage(o *other, pulse network.Pulse, now time.Time) {
 	w, brief := &o.outage, c.FailureTimeout()
 	if o.answers() {
+		if w.silent {
+			w.doubt = now.Add(c.doubtAfter(now.Sub(w.since)))
+		}
 		w.returned(now, brief)
 		return
 	}
@@ -98,9 +108,11 @@ func (c *Cluster) reviewOutage(o *other, pulse network.Pulse, now time.Time) {
 		w.limit = w.since.Add(c.SilenceTimeout())
 		w.until = w.limit
 	}
+	w.silent = w.silent || (o.silent && now.Before(w.limit))
 	switch {
 	case o.stopped || pulse == network.PulseEnded:
 		w.end(now, brief)
+		w.silent, w.doubt = false, time.Time{}
 	case pulse == network.PulseClosed: // time for two attempts to connect
 		w.until = earlier(w.until, now.Add(c.FailureTimeout()/2))
 	default:
@@ -113,6 +125,7 @@ func (c *Cluster) reviewOutage(o *other, pulse network.Pulse, now time.Time) {
 func (c *Cluster) notePause(length time.Duration) {
 	if length > c.FailureTimeout() && c.SilenceTimeout() > 0 {
 		c.outages.woken.Store(new(time.Now().Add(linkTimeout)))
+		c.outages.doubt.Store(new(time.Now().Add(c.doubtAfter(length))))
 	}
 }
 

@@ -91,6 +91,7 @@ func (c DeclareExchange) apply(t *txn) (Result, error) {
 			return Result{}, err
 		}
 	}
+	x.Renewed = false // it may be a copy of another cluster's exchange
 	t.putExchange(x)
 	t.putOwn(x.store(), c.Group)
 	t.putOwn(x.sequencer(), c.Group)
@@ -163,6 +164,7 @@ func (c Bind) apply(t *txn) (Result, error) {
 	} else if q, ok := find(t.queues, b.VHost, b.Destination); !ok || q.Type == TypeStore {
 		return Result{}, &NameError{Err: ErrNoQueue, VHost: b.VHost, Name: b.Destination}
 	}
+	t.setRenewed(b.VHost, b.Source, false)
 	return Result{Created: t.putBinding(b)}, nil
 }
 

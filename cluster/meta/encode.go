@@ -85,6 +85,7 @@ func (x *Exchange) encode() *metav1.Exchange {
 		Internal: x.Internal, Arguments: x.Arguments, Former: x.Former, Owner: x.Owner.encode(), Leader: x.Leader, Guard: x.Sequencer,
 		Creator:   []byte(x.Creator),
 		ManagedBy: []byte(x.ManagedBy),
+		Renewed:   x.Renewed,
 	}
 }
 
@@ -94,6 +95,7 @@ func decodeExchange(m *metav1.Exchange) *Exchange {
 		AutoDelete: m.GetAutoDelete(), Internal: m.GetInternal(), Arguments: m.GetArguments(), Former: m.GetFormer(), Owner: decodeOwner(m.GetOwner()),
 		Leader: m.GetLeader(), Sequencer: m.GetGuard(), Creator: string(m.GetCreator()),
 		ManagedBy: sharedName(m.GetManagedBy()),
+		Renewed:   m.GetRenewed(),
 	}
 }
 

@@ -214,6 +214,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return decodeSetQueueArguments(k.SetQueueArguments), nil
 	case *metav1.Command_SetExchangeArguments:
 		return decodeSetExchangeArguments(k.SetExchangeArguments), nil
+	case *metav1.Command_RenewExchange:
+		return RenewExchange{VHost: string(k.RenewExchange.GetVhost()), Name: string(k.RenewExchange.GetName())}, nil
 	case *metav1.Command_DeleteQueue:
 		c := k.DeleteQueue
 		return DeleteQueue{VHost: string(c.GetVhost()), Name: string(c.GetName()), ID: c.GetId(), Shelve: c.GetShelve()}, nil

@@ -83,6 +83,10 @@ type Exchange struct {
 	// Sequencer is the id of the node that leads the sequencer of the exchange (see SequencerName),
 	// "" for an exchange without one.
 	Sequencer string
+	// Renewed marks an auto-delete exchange that a client has declared while its bindings were about to
+	// go. It outlasts the deletion of their destinations, as if it had been declared afterwards. That
+	// deletion clears the mark, and so does the next Bind.
+	Renewed bool
 	// Creator is the user who declared it, if that is known. It is only shown.
 	Creator   string
 	ManagedBy string // see [ManagedBy]

@@ -203,7 +203,7 @@ func checkEncoded(m *metav1.Command) error {
 // OfTopology reports whether c only makes or deletes queues, exchanges and bindings.
 func OfTopology(c Command) bool {
 	switch c := c.(type) {
-	case DeclareQueue, DeleteQueue, DeclareExchange, DeleteExchange, Bind, Unbind, EndOwner:
+	case DeclareQueue, DeleteQueue, DeclareExchange, RenewExchange, DeleteExchange, Bind, Unbind, EndOwner:
 		return true
 	case Transaction:
 		return !slices.ContainsFunc(c.Commands, func(part Command) bool { return !OfTopology(part) })

@@ -254,8 +254,8 @@ func (t *txn) takeBinding(b *Binding) bool {
 }
 
 // drop deletes queues and exchanges, skipping those already gone. It cascades to their bindings, to
-// auto-delete exchanges that lose their last outgoing binding, and between an exchange and its
-// internal queues.
+// auto-delete exchanges that lose their last outgoing binding and are not renewed, and between an
+// exchange and its internal queues.
 func (t *txn) drop(victims ...Entity) {
 	for len(victims) > 0 {
 		e := victims[0]
@@ -293,7 +293,11 @@ func (t *txn) drop(victims ...Entity) {
 			t.takeBinding(b)
 			// lost is sorted by source, so a source is finished when the next one comes.
 			if i+1 == len(lost) || lost[i+1].Source != b.Source {
-				if x := t.unbound(b.VHost, b.Source); x != nil {
+				switch x := t.unbound(b.VHost, b.Source); {
+				case x == nil:
+				case x.Renewed:
+					t.setRenewed(x.VHost, x.Name, false)
+				default:
 					victims = append(victims, x)
 				}
 			}

@@ -100,6 +100,7 @@ const (
 	FeatureOmissions     Feature = 20 // a primary tells its standby what a switchover leaves out
 	FeatureAltering      Feature = 20 // stored; queues and exchanges change their arguments in place
 	FeatureKeptLogins    Feature = 20 // a migration that has ended keeps its login until it has cleaned up
+	FeatureRenewals      Feature = 20 // stored; Exchange.Renewed
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given
@@ -269,6 +270,8 @@ func versionOf(c Command) uint32 {
 		n.when(c.Replaces != 0 || len(c.Former) > 0, FeatureAltering)
 	case SetExchangeArguments:
 		n.always(FeatureAltering)
+	case RenewExchange:
+		n.always(FeatureRenewals)
 	case ConvertQueue:
 		n.always(FeatureReplicas)
 		n.when(c.Attempt != 0, FeatureReturns)

@@ -75,6 +75,7 @@ const (
 	LoneAttempts
 	RepeatedImports
 	ReplicatedDelays
+	ReturningClients
 )
 
 // Row describes a Change.
@@ -249,6 +250,9 @@ var table = [...]Row{
 		Summary: "With `definitions.skip_if_unchanged = false`, each start imports the definitions, even if they are unchanged."},
 	ReplicatedDelays: {Name: "replicated-delays", Release: meta.Release08, find: (*finder).singleDelayStores,
 		Summary: "A new durable delaying exchange replicates its messages, whatever the default queue type. An existing one keeps its single copy until you convert it, and `doctor` warns of that."},
+	ReturningClients: {Name: "returning-clients", Release: meta.Release08,
+		NoObjects: "It concerns only requests during and after an outage.",
+		Summary:   "A request that meets an exclusive consumer or queue of a silent node waits instead of getting 403 or 405. `cluster.queue_wait` starts when such a node counts as down, and auto-delete objects wait for its clients."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

@@ -481,7 +481,7 @@ var generalKeys = slices.Concat([]Key{
 		Help: "How long a node that hangs, is cut off or is unfit is awaited, unless its process is known to have ended. It keeps its queues, their consumers stay, and publishes to them are held. Classic queues on other nodes keep its consumers. Quorum queues and shovels fail over regardless."},
 	{Name: "cluster.queue_wait", Default: "1m",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.QueueWait }, 0, 100*time.Millisecond, time.Hour, "no longer than `cluster.node_timeout`"),
-		Help: "How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet."},
+		Help: "How long a client's request for a durable classic queue waits if the queue's node has crashed, or has been silent for `cluster.silence_timeout`. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet."},
 	{Name: "cluster.commit_timeout", Default: "5s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.CommitTimeout }, 0, 100*time.Millisecond, 5*time.Minute, ""),
 		Help: "Time a topology change (a declare, a bind) may take before the client gets an error."},

@@ -367,7 +367,7 @@ var lastingFields = []fieldRow{
 		Pairing: Revision Role Forced Founder Spec Progress
 		State: clusterID version closedBy lastGroup`, likePlacement},
 	// These change with each run, or are derived.
-	{"", `Exchange: Owner.Node Owner.Incarnation
+	{"", `Exchange: Owner.Node Owner.Incarnation Renewed
 		Queue: Owner.Node Owner.Incarnation Connection
 		Node: Incarnation Ended
 		Assignment: Kind VHost Name Owner.Node Owner.Incarnation Epoch

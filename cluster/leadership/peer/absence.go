@@ -170,6 +170,12 @@ func (n *absentee) clientsGone() bool {
 	return o == nil || n.svc.ctx.Err() != nil || !o.KeepsClients(n.node) || n.svc.bars(n.node)
 }
 
+// InDoubt implements queue.DoubtingReceiver.
+func (b *subscription) InDoubt() bool {
+	o := b.s.svc.opts.Outages
+	return o != nil && (b.s.ctx.Err() != nil || o.InDoubt(b.s.node))
+}
+
 // watch ends the absences that no claim ends. It returns when none is left.
 func (n *absentee) watch() {
 	for left := true; left; {

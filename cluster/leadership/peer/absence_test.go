@@ -15,6 +15,7 @@ import (
 type patientCluster struct{ answers atomic.Bool }
 
 func (c *patientCluster) Awaits(string) bool     { return !c.answers.Load() }
+func (c *patientCluster) InDoubt(string) bool    { return !c.answers.Load() }
 func (*patientCluster) KeepsClients(string) bool { return true }
 
 // loseConsumer delivers three messages to a consumer, and replaces its link.

@@ -90,6 +90,9 @@ func outcome(r *peerv1.Reply) (*peerv1.Reply, error) {
 	if len(r.Refusal) > 0 {
 		return r, stream.Refusal(r.Refusal)
 	}
+	if r.HolderInDoubt {
+		return r, queue.ErrHolderInDoubt
+	}
 	return r, errorOf(r.Failure)
 }
 

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -143,6 +144,7 @@ func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 		}
 	}
 	r.Count, r.Failure, r.Refusal = int64(n), failureOf(err), refusalOf(err)
+	r.HolderInDoubt = errors.Is(err, queue.ErrHolderInDoubt)
 	s.reply(m, r)
 }
 

@@ -67,6 +67,8 @@ type ServiceOptions struct {
 type Outages interface {
 	// Awaits reports whether a node does not answer, but may return.
 	Awaits(node string) bool
+	// InDoubt reports whether a node's clients may have left without this node learning of it.
+	InDoubt(node string) bool
 	// KeepsClients reports whether a node may still have the clients that it had.
 	KeepsClients(node string) bool
 }

@@ -128,6 +128,7 @@ type Command struct {
 	//	*Command_WhilePaired
 	//	*Command_SetManagedBy
 	//	*Command_Transaction
+	//	*Command_RenewExchange
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -605,6 +606,15 @@ func (x *Command) GetTransaction() *Transaction {
 	return nil
 }
 
+func (x *Command) GetRenewExchange() *Exchange {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RenewExchange); ok {
+			return x.RenewExchange
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -820,6 +830,10 @@ type Command_Transaction struct {
 	Transaction *Transaction `protobuf:"bytes,52,opt,name=transaction,proto3,oneof"`
 }
 
+type Command_RenewExchange struct {
+	RenewExchange *Exchange `protobuf:"bytes,62,opt,name=renew_exchange,json=renewExchange,proto3,oneof"` // only its vhost and name
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -915,6 +929,8 @@ func (*Command_WhilePaired) isCommand_Kind() {}
 func (*Command_SetManagedBy) isCommand_Kind() {}
 
 func (*Command_Transaction) isCommand_Kind() {}
+
+func (*Command_RenewExchange) isCommand_Kind() {}
 
 // Transaction applies all of its commands or none.
 type Transaction struct {
@@ -2494,7 +2510,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\x1a\x1cproto/meta/v1/snapshot.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xef\x19\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xb3\x1a\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2555,7 +2571,8 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x0eupdate_pairing\x18Q \x01(\v2\x18.brokerd.meta.v1.PairingH\x00R\rupdatePairing\x12A\n" +
 	"\fwhile_paired\x18R \x01(\v2\x1c.brokerd.meta.v1.WhilePairedH\x00R\vwhilePaired\x12G\n" +
 	"\x0eset_managed_by\x18I \x01(\v2\x1f.brokerd.meta.v1.SnapshotRecordH\x00R\fsetManagedBy\x12@\n" +
-	"\vtransaction\x184 \x01(\v2\x1c.brokerd.meta.v1.TransactionH\x00R\vtransaction\x12\x14\n" +
+	"\vtransaction\x184 \x01(\v2\x1c.brokerd.meta.v1.TransactionH\x00R\vtransaction\x12B\n" +
+	"\x0erenew_exchange\x18> \x01(\v2\x19.brokerd.meta.v1.ExchangeH\x00R\rrenewExchange\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"o\n" +
 	"\vTransaction\x12\x1a\n" +
@@ -2786,17 +2803,18 @@ var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 45: brokerd.meta.v1.Command.while_paired:type_name -> brokerd.meta.v1.WhilePaired
 	41, // 46: brokerd.meta.v1.Command.set_managed_by:type_name -> brokerd.meta.v1.SnapshotRecord
 	2,  // 47: brokerd.meta.v1.Command.transaction:type_name -> brokerd.meta.v1.Transaction
-	1,  // 48: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
-	28, // 49: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	29, // 50: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	30, // 51: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	42, // 52: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	43, // 53: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	32, // 48: brokerd.meta.v1.Command.renew_exchange:type_name -> brokerd.meta.v1.Exchange
+	1,  // 49: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
+	28, // 50: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	29, // 51: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	30, // 52: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	42, // 53: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	43, // 54: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2855,6 +2873,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_WhilePaired)(nil),
 		(*Command_SetManagedBy)(nil),
 		(*Command_Transaction)(nil),
+		(*Command_RenewExchange)(nil),
 	}
 	file_proto_meta_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_proto_meta_v1_command_proto_msgTypes[5].OneofWrappers = []any{}

@@ -494,6 +494,7 @@ type Exchange struct {
 	Group         uint64                 `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`                         // declare only: replica group of its store and sequencer. Since version 11
 	Creator       []byte                 `protobuf:"bytes,12,opt,name=creator,proto3" json:"creator,omitempty"`                      // the user who declared it. Only shown, so older releases may drop it
 	ManagedBy     []byte                 `protobuf:"bytes,40,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"` // since version 20
+	Renewed       bool                   `protobuf:"varint,13,opt,name=renewed,proto3" json:"renewed,omitempty"`                     // since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -631,6 +632,13 @@ func (x *Exchange) GetManagedBy() []byte {
 		return x.ManagedBy
 	}
 	return nil
+}
+
+func (x *Exchange) GetRenewed() bool {
+	if x != nil {
+		return x.Renewed
+	}
+	return false
 }
 
 type Queue struct {
@@ -1755,7 +1763,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"managed_by\x18( \x01(\fR\tmanagedBy\"=\n" +
 	"\x05Owner\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x9c\x03\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xb6\x03\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x12\n" +
@@ -1774,7 +1782,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
 	"\acreator\x18\f \x01(\fR\acreator\x12\x1d\n" +
 	"\n" +
-	"managed_by\x18( \x01(\fR\tmanagedBy\"\xfe\x05\n" +
+	"managed_by\x18( \x01(\fR\tmanagedBy\x12\x18\n" +
+	"\arenewed\x18\r \x01(\bR\arenewed\"\xfe\x05\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +

@@ -1916,7 +1916,8 @@ type Reply struct {
 	// claim: the engine ID. Unanswered publications sent under another ID may or may not have been
 	// accepted. It is 0 for a quorum queue, whose log detects duplicates.
 	Lineage       uint64 `protobuf:"varint,10,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	Refusal       []byte `protobuf:"bytes,11,opt,name=refusal,proto3" json:"refusal,omitempty"` // why a stream refuses the call for good; failure is set too
+	Refusal       []byte `protobuf:"bytes,11,opt,name=refusal,proto3" json:"refusal,omitempty"`                                     // why a stream refuses the call for good; failure is set too
+	HolderInDoubt bool   `protobuf:"varint,12,opt,name=holder_in_doubt,json=holderInDoubt,proto3" json:"holder_in_doubt,omitempty"` // with FAILURE_EXCLUSIVE_USE: the clients in the way may have left
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2026,6 +2027,13 @@ func (x *Reply) GetRefusal() []byte {
 		return x.Refusal
 	}
 	return nil
+}
+
+func (x *Reply) GetHolderInDoubt() bool {
+	if x != nil {
+		return x.HolderInDoubt
+	}
+	return false
 }
 
 type Status struct {
@@ -4013,7 +4021,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\bconsumer\x18\x03 \x01(\x04R\bconsumer\x12\x16\n" +
 	"\x06estate\x18\x04 \x01(\x04R\x06estate\x12'\n" +
 	"\x0fshared_prefetch\x18\x05 \x01(\rR\x0esharedPrefetch\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\x03R\x05limit\"\xce\x02\n" +
+	"\x05limit\x18\x06 \x01(\x03R\x05limit\"\xf6\x02\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\afailure\x18\x02 \x01(\x0e2\x18.brokerd.peer.v1.FailureR\afailure\x12\x14\n" +
@@ -4026,7 +4034,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05reign\x18\t \x01(\x04R\x05reign\x12\x18\n" +
 	"\alineage\x18\n" +
 	" \x01(\x04R\alineage\x12\x18\n" +
-	"\arefusal\x18\v \x01(\fR\arefusal\"\xa6\x01\n" +
+	"\arefusal\x18\v \x01(\fR\arefusal\x12&\n" +
+	"\x0fholder_in_doubt\x18\f \x01(\bR\rholderInDoubt\"\xa6\x01\n" +
 	"\x06Status\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x03R\x05ready\x12\x18\n" +
 	"\aunacked\x18\x02 \x01(\x03R\aunacked\x12\x1c\n" +

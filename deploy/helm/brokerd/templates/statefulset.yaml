@@ -135,6 +135,8 @@ spec:
             timeoutSeconds: 4
             periodSeconds: 5
             failureThreshold: 120
+          # A node that is cut off is live but not ready, so it keeps its data and gets no new clients. One
+          # that hangs is restarted only after a minute, when the other nodes stop waiting for it.
           livenessProbe:
             httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}
             timeoutSeconds: 4
