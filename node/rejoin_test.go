@@ -149,6 +149,38 @@ func TestForkAndRejoin(t *testing.T) {
 	})
 }
 
+// TestInterruptedRejoinCanBeRepeated cancels rejoins at random moments. Some have finished by then.
+func TestInterruptedRejoinCanBeRepeated(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	rng := testwait.Rand(t)
+	testcluster.Run(t, func(t *testing.T) {
+		q := newQuorum(t)
+		home := q.channel(t, 0)
+		home.declare("mail", nil)
+		home.send("", "mail", nil, "first", "second")
+		q.stop(0)
+
+		cfg, log := q.Nodes[0].Offline()
+		rejoin := func(limit time.Duration) (*Rejoined, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			return Rejoin(ctx, cfg, log, func(string) {})
+		}
+		for range testwait.Rounds(12) {
+			limit := time.Duration(rng.Int64N(int64(2 * time.Second)))
+			_, err := rejoin(limit)
+			t.Logf("after %v: %v", limit, err)
+			time.Sleep(time.Second) // each finished rejoin names a directory by its second
+		}
+		r, err := rejoin(4 * patience)
+		noError(t, err)
+		noError(t, check.Err(r.Check))
+		q.start(0)
+		q.channel(t, 1).holdsExactly(t, "mail", "first", "second")
+	})
+}
+
 // TestRejoinSparesASuccessor replaces a queue after the rejoin has decided to fill it.
 func TestRejoinSparesASuccessor(t *testing.T) {
 	testwait.Long(t)
