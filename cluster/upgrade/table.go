@@ -276,17 +276,19 @@ func (c Change) In(s *meta.State) bool {
 }
 
 // Explicit is the set of changes whose settings the operator has set on a node.
-type Explicit uint64
+type Explicit [4]uint64 // a bit for each possible Change
 
 // ExplicitOf returns the changes for whose setting isSet is true.
 func ExplicitOf(isSet func(setting string) bool) (e Explicit) {
 	for c, row := range All() {
 		if row.Setting != "" && isSet(row.Setting) {
-			e |= 1 << c
+			e[c/64] |= 1 << (c % 64)
 		}
 	}
 	return e
 }
 
 // Has is c.In for a node with these settings. s is nil before the node has read its metadata.
-func (e Explicit) Has(c Change, s *meta.State) bool { return e&(1<<c) != 0 || s != nil && c.In(s) }
+func (e Explicit) Has(c Change, s *meta.State) bool {
+	return e[c/64]&(1<<(c%64)) != 0 || (s != nil && c.In(s))
+}

@@ -23,8 +23,6 @@ func TestEveryRowFindsItsObjectsOrSaysWhyNot(t *testing.T) {
 			t.Errorf("%s needs either find or NoObjects", row.Name)
 		case row.find == nil && !strings.HasSuffix(row.NoObjects, "."):
 			t.Errorf("%s: NoObjects must be a sentence for the manual", row.Name)
-		case row.Setting != "" && Explicit(1)<<c == 0:
-			t.Errorf("%s has no bit in Explicit", row.Name)
 		}
 	}
 }
