@@ -7,3 +7,6 @@ plugins:
   - local: [go, run, google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.2]
     out: .
     opt: paths=source_relative
+  - local: [go, run, github.com/brokerd/brokerd/proto/reference]
+    out: .
+    strategy: all

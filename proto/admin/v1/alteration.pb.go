@@ -230,7 +230,7 @@ type ListFormerArgumentsRequest struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Whether it is an exchange.
 	Exchange bool `protobuf:"varint,3,opt,name=exchange,proto3" json:"exchange,omitempty"`
-	// Only the clients of the node that is asked: for the nodes among themselves.
+	// Internal: only the clients of the node that is asked.
 	LocalOnly     bool `protobuf:"varint,4,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -220,7 +220,7 @@ type ListChannelsRequest struct {
 	NamePrefix string `protobuf:"bytes,6,opt,name=name_prefix,json=namePrefix,proto3" json:"name_prefix,omitempty"`
 	// Only those whose connection name matches this RE2 expression.
 	NameRegex string `protobuf:"bytes,7,opt,name=name_regex,json=nameRegex,proto3" json:"name_regex,omitempty"`
-	// Only those of the node that is asked, without asking others: for the nodes among themselves.
+	// Internal: only those of the node that is asked, without asking others.
 	LocalOnly bool `protobuf:"varint,8,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Order the list by this column, by the names that RabbitMQ's management API has for them, such as messages_ready or
 	// message_stats.publish_details.rate. Empty: by name. An item whose value changes

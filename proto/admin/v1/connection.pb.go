@@ -919,7 +919,7 @@ type ListConnectionsRequest struct {
 	NamePrefix string `protobuf:"bytes,5,opt,name=name_prefix,json=namePrefix,proto3" json:"name_prefix,omitempty"`
 	// Only those whose name or client_name matches this RE2 expression.
 	NameRegex string `protobuf:"bytes,6,opt,name=name_regex,json=nameRegex,proto3" json:"name_regex,omitempty"`
-	// Only those to the node that is asked, without asking others: for the nodes among themselves.
+	// Internal: only those to the node that is asked, without asking others.
 	LocalOnly bool `protobuf:"varint,7,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Order the list by this column, by the names that RabbitMQ's management API has for them, such as messages_ready or
 	// message_stats.publish_details.rate. Empty: by name. An item whose value changes
@@ -1120,7 +1120,7 @@ type GetConnectionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Only on the node that is asked: for the nodes among themselves.
+	// Internal: only on the node that is asked.
 	LocalOnly     bool `protobuf:"varint,2,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1223,7 +1223,7 @@ type CloseConnectionRequest struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// What the client is told; empty means "closed by the administrator".
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Only on the node that is asked: for the nodes among themselves.
+	// Internal: only on the node that is asked.
 	LocalOnly     bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1328,7 +1328,7 @@ type CloseConnectionsRequest struct {
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Must be set to close connections of all virtual hosts and users.
 	All bool `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
-	// Only those to the node that is asked: for the nodes among themselves.
+	// Internal: only those to the node that is asked.
 	LocalOnly     bool `protobuf:"varint,5,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

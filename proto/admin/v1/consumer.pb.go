@@ -339,7 +339,7 @@ type ListConsumersRequest struct {
 	NamePrefix string `protobuf:"bytes,6,opt,name=name_prefix,json=namePrefix,proto3" json:"name_prefix,omitempty"`
 	// Only those whose queue matches this RE2 expression.
 	NameRegex string `protobuf:"bytes,7,opt,name=name_regex,json=nameRegex,proto3" json:"name_regex,omitempty"`
-	// Only those of the node that is asked, without asking others: for the nodes among themselves.
+	// Internal: only those of the node that is asked, without asking others.
 	LocalOnly bool `protobuf:"varint,8,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Only those with loses_leases. Nodes of older releases ignore it.
 	LosingLeases bool `protobuf:"varint,80,opt,name=losing_leases,json=losingLeases,proto3" json:"losing_leases,omitempty"`

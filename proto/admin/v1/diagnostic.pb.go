@@ -210,7 +210,7 @@ type DiagnoseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only these checks; empty means all.
 	Checks []string `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
-	// Only the node that is asked: for the nodes among themselves.
+	// Internal: only the node that is asked.
 	LocalOnly bool `protobuf:"varint,2,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Only what is at least this bad.
 	MinSeverity Severity `protobuf:"varint,3,opt,name=min_severity,json=minSeverity,proto3,enum=brokerd.admin.v1.Severity" json:"min_severity,omitempty"`
@@ -372,7 +372,7 @@ func (x *DiagnoseResponse) GetSigns() *Signs {
 // CheckHealthRequest says what to check.
 type CheckHealthRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Check the node that is asked only.
+	// Internal: check the node that is asked only.
 	LocalOnly     bool `protobuf:"varint,1,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -301,7 +301,7 @@ type ListExchangesRequest struct {
 	NameRegex string `protobuf:"bytes,5,opt,name=name_regex,json=nameRegex,proto3" json:"name_regex,omitempty"`
 	// Only those of this type.
 	Type string `protobuf:"bytes,6,opt,name=type,proto3" json:"type,omitempty"`
-	// Count messages, of this node only.
+	// Internal: count messages, of this node only.
 	LocalOnly bool `protobuf:"varint,7,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Leave out exchanges that no message has reached, except those that delay messages.
 	WithMessages  bool `protobuf:"varint,8,opt,name=with_messages,json=withMessages,proto3" json:"with_messages,omitempty"`
@@ -477,7 +477,7 @@ type GetExchangeRequest struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Add what was counted over time.
 	WithHistory bool `protobuf:"varint,3,opt,name=with_history,json=withHistory,proto3" json:"with_history,omitempty"`
-	// Only what the node that is asked knows, without asking others: for the nodes among themselves.
+	// Internal: only what the node that is asked knows, without asking others.
 	LocalOnly     bool `protobuf:"varint,4,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

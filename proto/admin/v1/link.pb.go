@@ -459,7 +459,7 @@ type ListLinksRequest struct {
 	Vhost string `protobuf:"bytes,3,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Only those of this kind.
 	Kind LinkKind `protobuf:"varint,4,opt,name=kind,proto3,enum=brokerd.admin.v1.LinkKind" json:"kind,omitempty"`
-	// Only those that the asked node runs: for the nodes among themselves.
+	// Internal: only those that the asked node runs.
 	LocalOnly     bool `protobuf:"varint,5,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

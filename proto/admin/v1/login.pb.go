@@ -362,7 +362,7 @@ func (x *LoginCheck) GetAllowed() bool {
 // ClearLoginCacheRequest says on which nodes.
 type ClearLoginCacheRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only on the node that is called.
+	// Internal: only on the node that is called.
 	LocalOnly     bool `protobuf:"varint,1,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -124,7 +124,7 @@ type ListLossesResponse struct {
 	Truncated bool `protobuf:"varint,3,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// The steps with a loss, oldest first.
 	Points []*LossPoint `protobuf:"bytes,4,rep,name=points,proto3" json:"points,omitempty"`
-	// Between nodes: the entries that the node has in memory.
+	// Internal: the entries that the node has in memory.
 	Entries       []byte `protobuf:"bytes,5,opt,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

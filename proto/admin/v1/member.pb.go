@@ -320,7 +320,7 @@ type ListMembersRequest struct {
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Name of the queue.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Only what the node that is asked knows, without asking others: for the nodes among themselves.
+	// Internal: only what the node that is asked knows, without asking others.
 	LocalOnly bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Id of a group, which then counts instead of vhost and name.
 	Group         uint64 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`
@@ -838,7 +838,7 @@ type RecoverQueuesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only tell what would be done.
 	DryRun bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Id of the group that the node which is asked is to lead alone: for the nodes among themselves.
+	// Internal: id of the group that the node which is asked is to lead alone.
 	Group         uint64 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1015,7 +1015,7 @@ type TraceMessagesRequest struct {
 	Exchange *string `protobuf:"bytes,3,opt,name=exchange,proto3,oneof" json:"exchange,omitempty"`
 	// Only messages of this queue.
 	Queue string `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`
-	// Only what the node that is asked does: for the nodes among themselves.
+	// Internal: only what the node that is asked does.
 	LocalOnly     bool `protobuf:"varint,5,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1056,7 +1056,7 @@ type GetMigrationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Most queues in the answer; 0 means all.
 	MaxQueues uint32 `protobuf:"varint,1,opt,name=max_queues,json=maxQueues,proto3" json:"max_queues,omitempty"`
-	// Answer without asking other nodes: for the nodes among themselves.
+	// Internal: answer without asking other nodes.
 	LocalOnly     bool `protobuf:"varint,2,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -927,7 +927,7 @@ type ListQueuesRequest struct {
 	NameRegex string `protobuf:"bytes,5,opt,name=name_regex,json=nameRegex,proto3" json:"name_regex,omitempty"`
 	// Only those that this node (name or id) leads.
 	Node string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
-	// Only what the node that is asked leads, without asking others: for the nodes among themselves.
+	// Internal: only what the node that is asked leads, without asking others.
 	LocalOnly bool `protobuf:"varint,7,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Only those with ready or unacknowledged messages.
 	WithMessages bool `protobuf:"varint,8,opt,name=with_messages,json=withMessages,proto3" json:"with_messages,omitempty"`
@@ -1106,7 +1106,7 @@ type ListQueuesResponse struct {
 	TotalSize uint64 `protobuf:"varint,3,opt,name=total_size,json=totalSize,proto3" json:"total_size,omitempty"`
 	// Names of the nodes that did not answer in time; the figures of their queues are missing.
 	UnreachableNodes []string `protobuf:"bytes,4,rep,name=unreachable_nodes,json=unreachableNodes,proto3" json:"unreachable_nodes,omitempty"`
-	// Ids of the groups of quorum queues that the node leads, if local_only was asked for.
+	// Internal: ids of the groups of quorum queues that the node leads, if local_only was asked for.
 	GroupsLed []uint64 `protobuf:"varint,5,rep,packed,name=groups_led,json=groupsLed,proto3" json:"groups_led,omitempty"`
 	// Revision of the topology that this page shows; see WatchTopology.
 	Revision      uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -2693,7 +2693,7 @@ type CountPublishersRequest struct {
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Only the queue with this name in vhost; empty means all.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Count only the channels of the node that is asked.
+	// Internal: count only the channels of the node that is asked.
 	LocalOnly     bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

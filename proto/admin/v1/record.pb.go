@@ -753,7 +753,7 @@ func (x *AuditEntry) GetUncounted() bool {
 // GetRecordersRequest asks all nodes.
 type GetRecordersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leaves out the other nodes.
+	// Internal: leaves out the other nodes.
 	LocalOnly bool `protobuf:"varint,1,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// The recorder whose waiting records are stored first, if any.
 	Flush         string `protobuf:"bytes,2,opt,name=flush,proto3" json:"flush,omitempty"`

@@ -53,10 +53,10 @@ type StandbyServiceClient interface {
 	HandBack(ctx context.Context, in *HandBackRequest, opts ...grpc.CallOption) (*HandBackResponse, error)
 	// DetachStandby makes this primary forget the other cluster.
 	DetachStandby(ctx context.Context, in *DetachStandbyRequest, opts ...grpc.CallOption) (*DetachStandbyResponse, error)
-	// Replicate carries one request between the clusters, and its answer. It is only for brokerd itself.
+	// Internal: Replicate carries one request between the clusters, and its answer.
 	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error)
-	// Fence exchanges the signed roles of a pair's clusters. It needs no login, so that a former primary
-	// stops serving whatever has become of passwords and certificates. It is only for brokerd itself.
+	// Internal: Fence exchanges the signed roles of a pair's clusters. It needs no login, so that a former primary stops serving
+	// whatever has become of passwords and certificates.
 	Fence(ctx context.Context, in *FenceRequest, opts ...grpc.CallOption) (*FenceResponse, error)
 }
 
@@ -184,10 +184,10 @@ type StandbyServiceServer interface {
 	HandBack(context.Context, *HandBackRequest) (*HandBackResponse, error)
 	// DetachStandby makes this primary forget the other cluster.
 	DetachStandby(context.Context, *DetachStandbyRequest) (*DetachStandbyResponse, error)
-	// Replicate carries one request between the clusters, and its answer. It is only for brokerd itself.
+	// Internal: Replicate carries one request between the clusters, and its answer.
 	Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error
-	// Fence exchanges the signed roles of a pair's clusters. It needs no login, so that a former primary
-	// stops serving whatever has become of passwords and certificates. It is only for brokerd itself.
+	// Internal: Fence exchanges the signed roles of a pair's clusters. It needs no login, so that a former primary stops serving
+	// whatever has become of passwords and certificates.
 	Fence(context.Context, *FenceRequest) (*FenceResponse, error)
 	mustEmbedUnimplementedStandbyServiceServer()
 }

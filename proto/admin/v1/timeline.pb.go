@@ -35,7 +35,7 @@ type GetTimelineRequest struct {
 	AgeSeconds uint32 `protobuf:"varint,4,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"`
 	// Length of a point, in whole minutes; 0 for one that gives at most 60 points.
 	StepSeconds uint32 `protobuf:"varint,5,opt,name=step_seconds,json=stepSeconds,proto3" json:"step_seconds,omitempty"`
-	// Between nodes: asks only for what the node has not stored yet of these series.
+	// Internal: asks only for what the node has not stored yet of these series.
 	UnsavedKeys   []uint64 `protobuf:"fixed64,6,rep,packed,name=unsaved_keys,json=unsavedKeys,proto3" json:"unsaved_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -120,7 +120,7 @@ type GetTimelineResponse struct {
 	Points []*TimelinePoint `protobuf:"bytes,1,rep,name=points,proto3" json:"points,omitempty"`
 	// Why the stored records could not be read, if so. The points then have only the last minutes.
 	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Between nodes: the records that unsaved_keys asks for.
+	// Internal: the records that unsaved_keys asks for.
 	Unsaved       [][]byte `protobuf:"bytes,3,rep,name=unsaved,proto3" json:"unsaved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

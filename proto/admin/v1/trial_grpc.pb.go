@@ -40,7 +40,7 @@ type TrialServiceClient interface {
 	StopTrial(ctx context.Context, in *StopTrialRequest, opts ...grpc.CallOption) (*StopTrialResponse, error)
 	// ClearTrial deletes the virtual hosts of a trial that has ended, with all that is in them, and its verdict.
 	ClearTrial(ctx context.Context, in *ClearTrialRequest, opts ...grpc.CallOption) (*ClearTrialResponse, error)
-	// TendTrial drains the unread copies on one node, and measures it: for the nodes among themselves.
+	// Internal: TendTrial drains the unread copies on one node, and measures it.
 	TendTrial(ctx context.Context, in *TendTrialRequest, opts ...grpc.CallOption) (*TendTrialResponse, error)
 }
 
@@ -116,7 +116,7 @@ type TrialServiceServer interface {
 	StopTrial(context.Context, *StopTrialRequest) (*StopTrialResponse, error)
 	// ClearTrial deletes the virtual hosts of a trial that has ended, with all that is in them, and its verdict.
 	ClearTrial(context.Context, *ClearTrialRequest) (*ClearTrialResponse, error)
-	// TendTrial drains the unread copies on one node, and measures it: for the nodes among themselves.
+	// Internal: TendTrial drains the unread copies on one node, and measures it.
 	TendTrial(context.Context, *TendTrialRequest) (*TendTrialResponse, error)
 	mustEmbedUnimplementedTrialServiceServer()
 }

@@ -29,9 +29,9 @@ type ListKeptRequest struct {
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// The only queue, stream or exchange, or empty for all.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Only what this node has yet to store, and its gaps.
+	// Internal: only what this node has yet to store, and its gaps.
 	LocalOnly bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
-	// With local_only, leaves out messages that left less than this many milliseconds ago.
+	// Internal: with local_only, leaves out messages that left less than this many milliseconds ago.
 	MinWaitMs     int64 `protobuf:"varint,4,opt,name=min_wait_ms,json=minWaitMs,proto3" json:"min_wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -401,7 +401,7 @@ type GetVHostRequest struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Add what was counted over time.
 	WithHistory bool `protobuf:"varint,2,opt,name=with_history,json=withHistory,proto3" json:"with_history,omitempty"`
-	// Only what the node that is asked knows, without asking others: for the nodes among themselves.
+	// Internal: only what the node that is asked knows, without asking others.
 	LocalOnly     bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -297,7 +297,7 @@ type WatchEventsRequest struct {
 	Patterns []string `protobuf:"bytes,1,rep,name=patterns,proto3" json:"patterns,omitempty"`
 	// Only events of this virtual host; empty means all.
 	Vhost string `protobuf:"bytes,2,opt,name=vhost,proto3" json:"vhost,omitempty"`
-	// Only events of the node that is asked: for the nodes among themselves.
+	// Internal: only events of the node that is asked.
 	LocalOnly     bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -432,7 +432,7 @@ type WatchRatesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Time between figures; not set means 1 s, at least 100 ms, at most 1 h.
 	Interval *durationpb.Duration `protobuf:"bytes,1,opt,name=interval,proto3" json:"interval,omitempty"`
-	// Only the node that is asked: for the nodes among themselves.
+	// Internal: only the node that is asked.
 	LocalOnly     bool `protobuf:"varint,2,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -727,7 +727,7 @@ type WatchLogsRequest struct {
 	Tail uint32 `protobuf:"varint,2,opt,name=tail,proto3" json:"tail,omitempty"`
 	// End after the lines of the past.
 	NoFollow bool `protobuf:"varint,3,opt,name=no_follow,json=noFollow,proto3" json:"no_follow,omitempty"`
-	// Only the node that is asked: for the nodes among themselves.
+	// Internal: only the node that is asked.
 	LocalOnly     bool `protobuf:"varint,4,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
