@@ -143,12 +143,25 @@ func TestDropOnFullDisk(t *testing.T) {
 
 // TestMarksOnFullDisk fills the disk when the memtable is about to be replaced, which needs space.
 func TestMarksOnFullDisk(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	disk := smallDisk(t, 64<<20)
 	h := newHog(t, disk)
 	s := openAt(t, Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20})
-	for base := uint64(0); !s.memtable.lacksHeadroom(4, 1024); base++ { // the committer rests between ops
-		must(t, do(t, s, put(1, base, 1, 1, 200)))
+	next := uint64(0)
+	write := func() {
+		must(t, do(t, s, put(1, next, 1, 1, 200)))
+		next++
+	}
+	fillMemtable := func() (puts int) {
+		for id := s.memtable.id; s.memtable.id == id; puts++ { // the committer rests between ops
+			write()
+		}
+		return puts
+	}
+	fillMemtable()
+	for range fillMemtable() - 5 {
+		write()
 	}
 	h.fill()
 	const marks = 400
