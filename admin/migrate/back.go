@@ -20,6 +20,10 @@ import (
 // Back gives RabbitMQ the definitions of this cluster, and starts the job as an abort in which every
 // queue takes part. It can be repeated after any failure.
 func (s *Service) Back(ctx context.Context, r *adminv1.MigrateBackRequest) (*adminv1.MigrationPlan, error) {
+	return despiteEnd(s, func() (*adminv1.MigrationPlan, error) { return s.back(ctx, r) })
+}
+
+func (s *Service) back(ctx context.Context, r *adminv1.MigrateBackRequest) (*adminv1.MigrationPlan, error) {
 	if err := s.broker.State().RequireNodes(meta.FeatureWayBack); err != nil {
 		return nil, err
 	}

@@ -62,6 +62,11 @@ func (s *Service) release(ctx context.Context, sp *spec) error {
 	if sp.active() || !sp.hasLogin() {
 		return nil
 	}
+	s.releasing.Lock()
+	defer s.releasing.Unlock()
+	if now := specIn(s.broker.State()); !sp.LoginUntil.IsZero() && !now.hasLogin() { // another call has done it
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTime)
 	defer cancel()
 	if sp.Awaited { // first, so that no command resumes with a user that is being deleted

@@ -124,6 +124,24 @@ func TestLoginIsReleasedInTime(t *testing.T) {
 	wantSentences(t, answer.GetCheck().GetFailures(), "could not be checked")
 }
 
+func TestCommandIsRepeatedOnlyAfterAnEnd(t *testing.T) {
+	t.Parallel()
+	for phase, want := range map[adminv1.MigrationPhase]error{aborted: nil, finishing: errChanged} {
+		s, runs := newService(t), 0
+		_, err := despiteEnd(s, func() (any, error) {
+			sp := specIn(s.broker.State())
+			runs++
+			if runs == 1 {
+				testmust.Succeed(t, s.commit(t.Context(), spec{Phase: phase}.update()))
+			}
+			return nil, s.commit(t.Context(), sp.update())
+		})
+		if err != want {
+			t.Errorf("%s: got %v, want %v", phase, err, want)
+		}
+	}
+}
+
 func planWayBack(t *testing.T, s *Service, api *management) *backPlan {
 	t.Helper()
 	p, err := s.planBack(t.Context(), &spec{From: api.base, Phase: aborting, Back: true}, new(spec), api)

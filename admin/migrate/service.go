@@ -47,6 +47,8 @@ type Service struct {
 	globalPrefetch sync.Map               // habits.globalPrefetch of the last plan
 	// starting keeps an interrupted Start from deleting the user that its repetition has created.
 	starting tasks.Mutex
+	// releasing lets the repetition of an interrupted command wait for that command's release.
+	releasing tasks.Mutex
 }
 
 // New returns a service, whose Kind the caller must register. plugins names those of RabbitMQ whose
@@ -92,7 +94,11 @@ func (s *Service) Plan(ctx context.Context, o *adminv1.MigrationOptions) (*admin
 }
 
 // Start imports the definitions and starts the job. It can be repeated after any failure.
-func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *adminv1.MigrationPlan, err error) {
+func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (*adminv1.MigrationPlan, error) {
+	return despiteEnd(s, func() (*adminv1.MigrationPlan, error) { return s.start(ctx, o) })
+}
+
+func (s *Service) start(ctx context.Context, o *adminv1.MigrationOptions) (*adminv1.MigrationPlan, error) {
 	sp, err := parseOptions(o)
 	if err := cmp.Or(err, s.broker.State().Require(meta.FeatureMigrations)); err != nil {
 		return nil, err
@@ -294,6 +300,10 @@ func dismiss(ctx context.Context, api *management, sp *spec) error {
 
 // End begins to finish or abort the migration. A repetition after the end begins that once more.
 func (s *Service) End(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
+	return despiteEnd(s, func() (*adminv1.EndMigrationResponse, error) { return s.end(ctx, r) })
+}
+
+func (s *Service) end(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
 	switch sp := specIn(s.broker.State()); {
 	case r.GetForce() && !r.GetAbort():
 		return nil, invalid("force", "it only for an abort")
@@ -353,10 +363,21 @@ func (s *Service) store(ctx context.Context, sp *spec, u meta.UpdateMigration) e
 	return err
 }
 
+var errChanged = errors.New("another command has changed the migration meanwhile: try again")
+
+// despiteEnd runs a command once more if the migration has ended by itself while the command ran.
+func despiteEnd[T any](s *Service, command func() (T, error)) (T, error) {
+	answer, err := command()
+	if now := specIn(s.broker.State()); errors.Is(err, errChanged) && !now.active() && !now.Forced {
+		return command()
+	}
+	return answer, err
+}
+
 func (s *Service) commit(ctx context.Context, u meta.UpdateMigration) error {
 	result, err := s.broker.Cluster().Propose(ctx, u)
 	if err == nil && !result.Created {
-		return errors.New("another command has changed the migration meanwhile: try again")
+		return errChanged
 	}
 	return err
 }
