@@ -76,7 +76,9 @@ func (m *interruptions) round(name string) {
 		m.t.Errorf("RabbitMQ lacks the policy or the binding of %s", name)
 	}
 
+	begin := time.Now()
 	m.script("migrate " + start)
+	m.took["start"] = min(m.took["start"], time.Since(begin)) // the very first one is slower
 	m.here().withClose(func(c *migrationClient) { c.send(name, 0, interruptedBacklog, durableMessage) })
 	m.complete("abort --wait 2m", " --from "+m.from)
 	m.checkEnd("aborted", name, m.there, m.here)
@@ -111,8 +113,8 @@ func (m *interruptions) interrupt(verb, line string) {
 	testmust.Succeed(m.t, cmd.Start())
 	share, afterEnd := m.random.Float64(), m.random.IntN(3) == 0 && verb != "start"
 	span := m.took[verb]
-	if verb == "start" { // the first one is slower, and its last part only waits for the job
-		span /= 3
+	if verb == "start" { // its last part only waits for the job
+		span /= 2
 	}
 	if afterEnd {
 		for begin := time.Now(); ends() == before && time.Since(begin) < 4*patience; {
