@@ -1,6 +1,7 @@
 package api
 
 import (
+	"net/url"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,4 +34,18 @@ func TestAverageRateOfNewObject(t *testing.T) {
 	if got := sampled(span{age: time.Minute, step: time.Minute}, 100, 20, nil, nil).get("avg_rate"); got != 20.0 {
 		t.Errorf("before the first step: %v, want the current rate of 20", got)
 	}
+}
+
+func TestAverageRateOfFallingValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		history := historyOf([]*adminv1.Sample{{Time: timestamppb.Now(), MessagesReady: 100}})
+		time.Sleep(10 * time.Second) // fake time
+		for kind, want := range map[string]float64{ofLengths: -8, ofNodes: -8, ofMessages: 0, ofData: 0} {
+			c := &call{query: url.Values{kind + "_age": {"10"}, kind + "_incr": {"5"}}}
+			o := sampled(c.spanOf(kind), 20, 0, history, (*adminv1.Sample).GetMessagesReady)
+			if got := o.get("avg_rate"); got != want {
+				t.Errorf("%s fall from 100 to 20 in 10 s: %v, want %v", kind, got, want)
+			}
+		}
+	})
 }

@@ -33,7 +33,10 @@ var (
 )
 
 // span is the requested range of samples, zero for none.
-type span struct{ age, step time.Duration }
+type span struct {
+	age, step time.Duration
+	gauges    bool // the values can fall; a counter does so only if it starts anew
+}
 
 // spanOf parses the parameters of a kind. Invalid ones request no samples.
 func (c *call) spanOf(kind string) span {
@@ -46,7 +49,7 @@ func (c *call) spanOf(kind string) span {
 		c.noteCut(spanTooLong)
 		return span{}
 	}
-	return span{time.Duration(age) * time.Second, time.Duration(step) * time.Second}
+	return span{time.Duration(age) * time.Second, time.Duration(step) * time.Second, kind == ofLengths || kind == ofNodes}
 }
 
 // noRate is the _details object of a constant value.
@@ -126,11 +129,15 @@ func sampled(s span, n uint64, rate float64, h histories, of func(*adminv1.Sampl
 			break
 		}
 		samples = append(samples, obj("sample", then, "timestamp", at.UnixMilli()))
-		sum, avgRate = sum+float64(then), max(float64(int64(n-then)), 0)/max(now.Sub(at)+lag, rates.Interval).Seconds()
+		sum += float64(then)
+		avgRate = float64(int64(n-then)) / max(now.Sub(at)+lag, rates.Interval).Seconds()
 	}
 	if len(samples) == 0 {
 		samples, sum = append(samples, obj("sample", n, "timestamp", now.UnixMilli())), float64(n)
-		avgRate = max(rate, 0)
+		avgRate = rate
+	}
+	if !s.gauges {
+		avgRate = max(avgRate, 0)
 	}
 	return obj("rate", rate, "samples", samples, "avg_rate", avgRate, "avg", sum/float64(len(samples)))
 }
