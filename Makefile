@@ -58,7 +58,12 @@ mutants:
 # Random programs on brokerd and on RabbitMQ: make differential SEEDS=500, or SEEDS=1 SEED=17
 .PHONY: differential
 differential:
-	DIFFER="-run TestDifferential -seeds $(or $(SEEDS),100) -tools $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000)" .ci/run differential
+	DIFFER="-run TestDifferential -seeds $(or $(SEEDS),100) -loads $(or $(SEEDS),100) -tools $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000)" .ci/run differential
+
+# Only those with backlogs, bursts and timeouts: make loads SEEDS=300, or SEEDS=1 SEED=17
+.PHONY: loads
+loads:
+	DIFFER="-run TestDifferential$$/load -loads $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000) -brokerd=$(BROKERD)" .ci/run differential
 
 # The same faults on three nodes of each broker: make baddays DAYS=28, or DAYS=1 DAY=17
 .PHONY: baddays

@@ -20,7 +20,10 @@ import (
 )
 
 // dial10 logs in as one of users, and begins a session.
-func (s *side) dial10(user string) *test10.Client {
+func (s *side) dial10(user string) *test10.Client { return s.dial10Idle(user, 0) }
+
+// dial10Idle is dial10 for a client that announces an idle time-out.
+func (s *side) dial10Idle(user string, idle time.Duration) *test10.Client {
 	c := &test10.Client{Window: math.MaxInt32}
 	login := wire10.SASLInit{Mechanism: "PLAIN", Response: []byte("\x00" + user + "\x00" + s.logins.secret(user))}
 	switch user {
@@ -33,7 +36,8 @@ func (s *side) dial10(user string) *test10.Client {
 	}
 	c.Out = login.Append([]byte(wire10.HeaderSASL), 0)
 	must(c.Await(wire10.CodeSASLOutcome))
-	c.Out = (&wire10.Open{ContainerID: "test", Hostname: "vhost:" + s.vhost, FrameMax: 64 << 10, ChannelMax: 7}).Append([]byte(wire10.HeaderAMQP), 0)
+	open := wire10.Open{ContainerID: "test", Hostname: "vhost:" + s.vhost, FrameMax: 64 << 10, ChannelMax: 7, IdleTimeout: uint32(idle.Milliseconds())}
+	c.Out = open.Append([]byte(wire10.HeaderAMQP), 0)
 	c.Out = (&wire10.BeginSession{HandleMax: 255, IncomingWindow: c.Window, OutgoingWindow: c.Window}).Append(c.Out, 0)
 	must(c.Await(wire10.CodeBegin))
 	return c

@@ -64,6 +64,8 @@ func startRabbitMQ(t *testing.T, l *logins) *broker {
 	b := newBroker(t, l)
 	s := testrabbit.New(t, testrabbit.Options{Version: testrabbit.V4, Plugins: plugins, Config: b.config()})
 	b.amqp, b.http, b.stream = s.AMQP, s.HTTP, s.Stream
+	// Consumer timeouts are otherwise checked once a minute. rabbitmq.conf has no key for that.
+	testmust.Succeed(t, s.Ctl("eval", "application:set_env(rabbit, channel_tick_interval, 1000)."))
 	b.prepare(t)
 	return b
 }

@@ -376,6 +376,13 @@
     - subject: requeue without a delivery limit
       rabbitmq: to the back
       brokerd: 'to the original position; to the back with `queue.quorum_requeue: back`, which RabbitMQ mode sets ([11.12](behaviour.md#11-consuming))'
+    - subject: '`x-overflow: reject-publish`'
+      rabbitmq: accepts one message too many, and those of a burst that are already under way
+      brokerd: keeps the limit exactly, as classic queues do
+      loses: a message beyond the length of a quorum queue with `reject-publish`; its publisher gets a nack
+      protects: 'a limit: the length of the queue'
+      matches:
+        - '^load confirms beyond the limit of a quorum queue: \d+ => 0$'
     - subject: '`x-overflow: reject-publish-dlx`'
       rabbitmq: treated as `drop-head`
       brokerd: supported
@@ -387,9 +394,16 @@
     - subject: a consumer is lost again and again
       rabbitmq: all messages that it holds reach the delivery limit together
       brokerd: 'beyond half of the limit they are [delivered alone](retries.md#a-message-that-crashes-its-consumer), so only the one that it fails on is discarded'
+      matches:
+        - '^load jobs lost with the bad one at a limit of [1-9]\d*: \d+ => 0$'
     - subject: a consumer without a prefetch limit
       rabbitmq: holds at most 2,000 messages
       brokerd: has no such cap
+      loses: all that a lost consumer without prefetch holds of a queue with a delivery limit of 0, where RabbitMQ drops at most 2,000
+      protects: 'a limit: the one attempt that the queue allows'
+      matches:
+        - '^load jobs held of a quorum queue with prefetch 0: 2000 => \d{4,}$'
+        - '^load jobs lost with the bad one at a limit of 0: 1999 => [2-9]\d{3}$'
     - subject: a server-named queue when the default type is `quorum`
       rabbitmq: '406'
       brokerd: created as a classic queue
@@ -454,6 +468,11 @@
     - subject: more than 1,000 requests per second, or 100 concurrent requests, from one user
       rabbitmq: served
       brokerd: delayed; refused with 429 if no place is free within 2 s
+      matches:
+        - '^load polls that get 429 after a wait: - => some$'
+    - subject: more than 256 connections to one node (`http.max_connections`)
+      rabbitmq: served
+      brokerd: a new one waits, or replaces one that has sent no request for 250 ms; meanwhile a 429 comes at once
     - subject: an invalid escape in a path, such as `%zz`
       rabbitmq: '400 without a body'
       brokerd: '400 with the text `400 Bad Request`'
@@ -941,6 +960,8 @@
     - subject: '`mqtt.prefetch`'
       rabbitmq: '10'
       brokerd: '1,024'
+      matches:
+        - '^load mqtt deliveries in flight: 10 => ([1-9]\d\d?|10[01]\d|102[0-4])$'
     - subject: a clean session that falls far behind
       rabbitmq: its queue grows, or drops messages of QoS 0
       brokerd: 'see [slow subscribers](#slow-subscribers)'

@@ -12,12 +12,27 @@
 // in which "-" stands for a missing value. The test fails unless a row of differences.yaml matches
 // that line. The manual's tables of differences are generated from the same file.
 //
-// No step sleeps. It waits for a confirm, for a known number of messages, or for a marker that
+// No step of these programs sleeps. It waits for a confirm, for a known number of messages, or for a marker that
 // follows them. The generator avoids what RabbitMQ itself leaves to timing, such as the order of
 // dead letters from two queues.
 //
 // RabbitMQ has one node. Two in three random programs give brokerd three, and use any of them in
 // each step.
+//
+// # Load and time
+//
+//	make loads SEEDS=300              300 new programs
+//	make loads SEEDS=1 SEED=17        one program again
+//	make loads BROKERD=/opt/brokerd   on another build, such as a release
+//
+// Each of these programs has a scene that works and one that waits. They draw backlogs and bursts
+// around the limits and batch sizes of both brokers, workers that are slow, die or share a prefetch
+// limit, and silences around the timeouts. They compare what arrives, what is refused, who gets how
+// much, when a wait ends, and what the counts and times of the HTTP API mean. Odd seeds give brokerd
+// three nodes.
+//
+// A busy machine may hide a difference, but must not cause one. So workers are judged by order and
+// by counts, and a wait by a lower and an upper bound that are both measured.
 //
 // # Tools
 //

@@ -19,6 +19,8 @@ import (
 var (
 	firstSeed = flag.Uint64("seed", 1, "seed of the first program")
 	seeds     = flag.Uint64("seeds", 30, "number of random programs")
+	loads     = flag.Uint64("loads", 40, "number of random programs with load and time")
+	built     = flag.String("brokerd", "", "absolute path of a brokerd that TestDifferential runs instead of this code")
 )
 
 // disk is the directory for temporary files, before testdir.PreferMemory changes that.
@@ -46,7 +48,11 @@ func TestDifferential(t *testing.T) {
 	dir := programDir(t)
 	l, program := newLogins(dir), filepath.Join(dir, "rabbitmq-server")
 	rabbit := startRabbitMQ(t, l)
-	testmust.Succeed(t, testproc.Build(t.Context(), "brokerd", program, "-tags", testproc.Checked))
+	if *built != "" {
+		testmust.Succeed(t, os.Symlink(*built, program))
+	} else {
+		testmust.Succeed(t, testproc.Build(t.Context(), "brokerd", program, "-tags", testproc.Checked))
+	}
 	one, three := pair{rabbit, startBrokerd(t, l, program)}, pair{rabbit, startCluster(t, l, program).anyNode()}
 	known := readTable(t, differencesFile)
 	for _, s := range surfaces {
@@ -56,6 +62,10 @@ func TestDifferential(t *testing.T) {
 			g.play(t, one, known)
 		})
 	}
+	t.Run("load", func(t *testing.T) {
+		t.Parallel()
+		playLoads(t, one, three, slices.Concat(known, threeReplicas))
+	})
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()

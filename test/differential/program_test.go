@@ -35,6 +35,21 @@ type step struct {
 	repeat bool
 	// differs marks a step that shows a row of differences.yaml. It fails if the brokers agree.
 	differs bool
+	// judge, if set, runs after both sides. It reports the measurements that are too far apart.
+	judge func(report)
+}
+
+// report adds a fact in which the brokers differ.
+type report func(path string, rabbit, brokerd any)
+
+// weigh adds a step whose results need not be equal.
+func weigh[T any](p *program, text string, run func(*side) T, judge func(rabbit, brokerd T, differ report)) {
+	var results [2]T
+	p.steps = append(p.steps, step{
+		text:  text,
+		run:   func(s *side) { results[either(s.model, 0, 1)] = run(s) },
+		judge: func(differ report) { judge(results[0], results[1], differ) },
+	})
 }
 
 func (p *program) add(text string, run func(*side)) {
@@ -59,6 +74,8 @@ type side struct {
 	sessions        map[string]*testmqtt.Client
 	events          <-chan amqp.Delivery
 	counters        map[string]float64
+	accepted        []int // the jobs of the last burst that were confirmed
+	observed        *observed
 	cleanups        []func(*side)
 }
 
@@ -227,6 +244,11 @@ func (s step) compare(sides [2]*side, known table) (lines []string, goOn bool) {
 		// On a busy machine RabbitMQ may fail to start a quorum queue, and then removes it.
 		for tries := 0; tries < 5 && strings.Contains(fmt.Sprint(sides[0].facts), "cluster_not_formed"); tries++ {
 			errs[0] = sides[0].try(s.run)
+		}
+		if s.judge != nil && cmp.Or(errs[:]...) == nil {
+			s.judge(func(path string, rabbit, brokerd any) {
+				sides[0].facts[path], sides[1].facts[path] = fmt.Sprint(rabbit), fmt.Sprint(brokerd)
+			})
 		}
 		lines = known.unlisted(sides[0].facts, sides[1].facts)
 		return !s.repeat || len(lines) == 0 || cmp.Or(errs[:]...) != nil

@@ -8,9 +8,10 @@ import (
 	"github.com/brokerd/brokerd/test/kit/teststomp"
 )
 
-func (s *side) dialSTOMP() *teststomp.Client {
+// dialSTOMP logs in. Each further header begins with "|".
+func (s *side) dialSTOMP(headers string) *teststomp.Client {
 	c := teststomp.New(s.dial(s.stomp))
-	check(c.Send(teststomp.Frame("CONNECT|accept-version:1.2|login:guest|passcode:guest|host:"+s.vhost, "")))
+	check(c.Send(teststomp.Frame("CONNECT|accept-version:1.2|login:guest|passcode:guest|host:"+s.vhost+headers, "")))
 	must(c.Expect("CONNECTED"))
 	return c
 }
@@ -34,7 +35,7 @@ func (g *generator) publishSTOMP(targets []target) {
 		text, frames = text+"\n"+head+" "+show(body), frames+teststomp.Frame(head, string(body))
 	}
 	g.add(text, func(s *side) {
-		c := s.dialSTOMP()
+		c := s.dialSTOMP("")
 		defer c.Close()
 		check(c.Send(frames))
 		for range targets {
@@ -46,7 +47,7 @@ func (g *generator) publishSTOMP(targets []target) {
 // readSTOMP must take all messages and requeue none by NACK: it cannot stop the deliveries before
 // it settles.
 func readSTOMP(s *side, r reading) (list []received) {
-	c, head := s.dialSTOMP(), "SUBSCRIBE|id:1|ack:client-individual|prefetch-count:1000|destination:/amq/queue/"+r.queue
+	c, head := s.dialSTOMP(""), "SUBSCRIBE|id:1|ack:client-individual|prefetch-count:1000|destination:/amq/queue/"+r.queue
 	defer c.Close()
 	if r.marker != "" {
 		head += "|x-stream-offset:first"

@@ -166,6 +166,9 @@ func TestRowsAreNarrow(t *testing.T) {
 		{"stomp classic from amqp091[0].colour", `"red"`, ""},
 		{"http POST exchanges/~/amq.default/publish as guest status", "400", "200"},
 		{"http GET overview fields.message_stats.disk_reads", "json.Number", ""},
+		{"load jobs lost with the bad one at a limit of 20", "1999", "5999"},
+		{"load jobs lost with the bad one at a limit of 0", "31", "2047"},
+		{"load polls that get 429 at once", "", "some"},
 		{"event consumer.created status", "sent", ""},
 		{"metric rabbitmq_raft_commit_index status", "present", ""},
 	} {
