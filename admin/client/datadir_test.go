@@ -37,3 +37,30 @@ func TestFindDataDir(t *testing.T) {
 		check("runs", dir)
 	}
 }
+
+func TestOrDevNode(t *testing.T) {
+	t.Parallel()
+	usual, dev := t.TempDir(), t.TempDir()
+	killed, running := filepath.Join(dev, "node1"), filepath.Join(dev, "node2")
+	for _, dir := range []string{killed, running} {
+		if err := os.Mkdir(dir, 0o750); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.WriteFile(socket.Path(killed), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := OrDevNode(usual, dev); got != usual {
+		t.Errorf("nothing runs: %s, want %s", got, usual)
+	}
+	for _, dir := range []string{running, usual} {
+		l, err := socket.Listen(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		if got := OrDevNode(usual, dev); got != dir {
+			t.Errorf("got %s, want %s", got, dir)
+		}
+	}
+}

@@ -106,7 +106,19 @@ func Explain(err error, target Target) error {
 			code = ExitNoNode
 		}
 	}
+	if InDoubt(err) && s.Code() != codes.Canceled {
+		return &Problem{code, &statusError{explainDoubt(s, target), err}}
+	}
 	return &Problem{code, &statusError{explainStatus(s, target), err}}
+}
+
+// explainDoubt describes a change that has got no answer.
+func explainDoubt(s *status.Status, target Target) string {
+	const doubt = "the change may have been made, so check that before you repeat it"
+	if s.Code() == codes.DeadlineExceeded {
+		return fmt.Sprintf("%s did not answer in time (--timeout); %s", target, doubt)
+	}
+	return fmt.Sprintf("lost the connection to %s (%s); %s", target, oneLine(s.Message()), doubt)
 }
 
 // statusError replaces the text of the error that it wraps.
@@ -128,7 +140,7 @@ func explainStatus(s *status.Status, target Target) string {
 		if !socket.Unreached(text) {
 			break // the node answered, and reports on another node
 		}
-		return fmt.Sprintf("cannot reach %s: %s; is brokerd running there? (--address, --data-dir); %s", target, dialText(text), startHint)
+		return explainUnreached(text, target)
 	case codes.DeadlineExceeded:
 		return fmt.Sprintf("%s did not answer in time; try again, or allow more with --timeout", target)
 	case codes.Unauthenticated:
@@ -160,20 +172,6 @@ func several(s *status.Status) bool {
 		}
 	}
 	return false
-}
-
-// dialText extracts the cause from gRPC's message about a failed connection.
-func dialText(text string) string {
-	const dialing, handshake = "error while dialing: ", "authentication handshake failed: "
-	for _, mark := range []string{dialing, handshake} {
-		if i := strings.Index(strings.ToLower(text), mark); i >= 0 {
-			text = strings.TrimSuffix(text[i+len(mark):], `"`)
-			if mark == handshake {
-				text = "TLS: " + text
-			}
-		}
-	}
-	return text
 }
 
 // withFields adds the names of the fields that are wrong, unless the text has them already.

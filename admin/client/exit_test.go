@@ -53,7 +53,7 @@ func TestExplain(t *testing.T) {
 		{status.Error(codes.Unavailable, "the metadata group has no leader"), ExitUnavailable, "the metadata group has no leader"},
 		{status.Error(codes.Unavailable, "node b: connection refused"), ExitUnavailable, "node b: connection refused"},
 		{status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp: refused"`), ExitUnavailable,
-			"cannot reach n1:8672: dial tcp: refused; is brokerd running there? (--address, --data-dir); " + startHint},
+			"cannot reach n1:8672: dial tcp: refused; is brokerd running there? It listens only on loopback until admin.listen and admin.tls are set"},
 	} {
 		got := Explain(c.err, target)
 		text := ""

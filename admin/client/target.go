@@ -148,6 +148,8 @@ func (t Target) Dial() (*grpc.ClientConn, error) {
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithUserAgent("brokerctl"),
 		grpc.WithDisableServiceConfig(),
+		grpc.WithUnaryInterceptor(t.failOver),
+		grpc.WithStreamInterceptor(watchChanges),
 	}
 	if t.Tunnel != nil {
 		return dialThrough(t.Tunnel, options)
@@ -165,6 +167,9 @@ func (t Target) Dial() (*grpc.ClientConn, error) {
 	}
 	// Without pings, a command that only listens would never notice that its connection is lost.
 	pings := keepalive.ClientParameters{Time: 15 * time.Second, Timeout: time.Minute}
+	if len(t.Addresses) > 1 { // give up a silent node while a request still has time for the next
+		pings = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}
+	}
 	options = append(options, grpc.WithTransportCredentials(transport), grpc.WithKeepaliveParams(pings))
 	if t.Token != nil {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(t.Token)))

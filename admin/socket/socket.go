@@ -71,7 +71,7 @@ func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 	return nc, err
 }
 
-var unreached = regexp.MustCompile(`(?i)^(last connection error|connection error|closing transport|error reading from server|transport|name resolver error|(read|write) (tcp|unix))`)
+var unreached = regexp.MustCompile(`(?i)^(last connection error|connection error|closing transport|error reading from server|keepalive ping failed|transport|name resolver error|(read|write) (tcp|unix))`)
 
 // Unreached reports whether gRPC made the message of a status because it had no connection, or lost
 // it. A node's own message, which may quote such a one about another node, begins differently.
