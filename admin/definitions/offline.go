@@ -16,7 +16,6 @@ import (
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
-	"github.com/brokerd/brokerd/internal/spelling"
 )
 
 // CheckOptions configure CheckFiles.
@@ -298,15 +297,8 @@ func (f *fields) misspeltArguments(known *shape) {
 		return
 	}
 	for _, m := range v.members {
-		if known.fields[m.name] != nil {
-			continue
-		}
-		bare := []byte(strings.TrimPrefix(strings.ToLower(m.name), "x-"))
-		for _, name := range known.names() {
-			if spelling.Within(bare, []byte(strings.TrimPrefix(name, "x-")), 2) {
-				f.p.warn(m.at, f.path()+".arguments."+m.name, "has no effect, did you mean "+name+"?")
-				break
-			}
+		if meant := known.meant(m.name); meant != "" {
+			f.p.warn(m.at, f.path()+".arguments."+m.name, "has no effect, did you mean "+meant+"?")
 		}
 	}
 }

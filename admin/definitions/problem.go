@@ -191,7 +191,7 @@ func refusal(at place, field string, err error) *Problem {
 	case errors.As(err, &argument):
 		p.Field += "." + argument.Field
 		p.Value = argument.Value
-		p.Text = "want " + argument.Want
+		p.Text = "want " + argument.Want + meantKeys(argument.Value)
 	case errors.As(err, &amqp):
 		p.Text = amqp.Text
 	case errors.As(err, &name):
