@@ -11,6 +11,29 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// dailyCommands begin the help of the root.
+var dailyCommands = []struct{ line, purpose string }{
+	{"status", "Show the node"},
+	{"doctor", "Find problems, and suggest fixes"},
+	{"top", "Watch rates and the busiest queues"},
+	{"queues list", "List queues; -A for all virtual hosts, --sort-by messages"},
+	{"queues show NAME", "Show a queue and its settings"},
+	{"queues peek NAME", "Read messages without consuming them"},
+	{"connections list", "List the clients"},
+	{"logs -f", "Follow the logs"},
+	{"definitions diff -f FILE", "Compare the cluster with a file"},
+	{"definitions apply -f FILE", "Make the cluster match a file"},
+}
+
+func dailyHelp() string {
+	var b strings.Builder
+	b.WriteString("Commands of daily use:\n")
+	for _, c := range dailyCommands {
+		fmt.Fprintf(&b, "  %-26s %s\n", c.line, c.purpose)
+	}
+	return b.String()
+}
+
 // foldRabbitHelp moves the names of rabbitmqctl from the help of root to a help topic. They are not
 // hidden for good, because completion and suggestions leave out hidden commands.
 func foldRabbitHelp(root *cobra.Command) {

@@ -89,8 +89,8 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "brokerctl",
 		Short: "Operate and measure a broker",
-		Long: "brokerctl operates brokerd nodes over their admin API. Without --address it uses the socket of the node on this machine, in the\n" +
-			"data directory (--data-dir, BROKERCTL_DATA_DIR, " + client.DefaultDataDir + ", or else " + client.SystemDataDir + ").",
+		Long: dailyHelp() + "\nbrokerctl operates brokerd nodes over their admin API. Without --address or a context it uses the socket of the node on\n" +
+			"this machine: in --data-dir, BROKERCTL_DATA_DIR, " + client.DefaultDataDir + ", " + client.SystemDataDir + ", or " + client.DevDir + ".",
 		Example: "  brokerctl status\n" +
 			"  brokerctl --output json queues list\n" +
 			"  brokerctl help",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/definitions"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -49,7 +50,11 @@ func (c *Call) alterations() adminv1.AlterationServiceClient {
 
 // alter runs the verb for a kind of object, queue or exchange.
 func (c *Call) alter(kind string) error {
-	set, err := c.table("argument")
+	of := definitions.Queues
+	if kind == "exchange" {
+		of = definitions.Exchanges
+	}
+	set, err := c.arguments(of)
 	if err != nil {
 		return err
 	}

@@ -39,6 +39,7 @@ type App struct {
 	insecurePlaintext         bool
 	ca, cert, key, serverName string
 	VHost                     string
+	vhostSet                  bool // by the flag, the environment or the context
 	output                    string
 	Columns                   []string
 	NoHeaders                 bool
@@ -71,7 +72,7 @@ func (a *App) GlobalFlags(fs *pflag.FlagSet) {
 	fs.BoolVarP(&a.Yes, "yes", "y", false, "do not ask for confirmation")
 
 	fs.StringVar(&a.address, "address", "", "admin listener to use, host:port; with several (a,b,c) the first that answers")
-	fs.StringVar(&a.dataDir, "data-dir", "", "data directory of the node on this machine, whose socket is used (default: "+client.DefaultDataDir+", or else "+client.SystemDataDir+")")
+	fs.StringVar(&a.dataDir, "data-dir", "", "data directory of the node on this machine, whose socket is used (default: "+client.DefaultDataDir+", "+client.SystemDataDir+", or a running node in "+client.DevDir+")")
 	fs.StringVar(&a.user, "user", "", "user to log in as; the password comes from BROKERCTL_PASSWORD, --password-file or a prompt")
 	fs.StringVar(&a.passwordFile, "password-file", "", "file with the password")
 	fs.StringVar(&a.accessTokenFile, "access-token-file", "", "file with an OAuth 2 token to log in with; or set BROKERCTL_ACCESS_TOKEN")
@@ -152,7 +153,7 @@ func (a *App) Target(cmd *cobra.Command) (client.Target, error) {
 	if err != nil {
 		return client.Target{}, err
 	}
-	a.VHost = v.GetString("vhost")
+	a.VHost, a.vhostSet = v.GetString("vhost"), v.IsSet("vhost")
 	t := client.Target{
 		User: v.GetString("user"), CA: v.GetString("tls-ca"), Cert: v.GetString("tls-cert"), Key: v.GetString("tls-key"),
 		ServerName: v.GetString("tls-server-name"), SkipVerify: v.GetBool("insecure-skip-verify"),
@@ -437,31 +438,6 @@ func (c *Call) Number(flag string) uint64 {
 
 func (c *Call) Changed(flag string) bool { return c.Cmd.Flags().Changed(flag) }
 
-// everyVHost adds the flag of lists that shows all virtual hosts.
-func everyVHost(fs *pflag.FlagSet) { fs.Bool("all-vhosts", false, "include all virtual hosts") }
-
-// inVHosts adapts a command that has the flag --all-vhosts. It passes run the virtual host to list,
-// or "" for all.
-func inVHosts(run func(c *Call, vhost string) error) func(*Call) error {
-	return func(c *Call) error {
-		if !c.Bool("all-vhosts") {
-			return run(c, c.VHost)
-		}
-		if c.Changed("vhost") {
-			return Usagef("--vhost and --all-vhosts are both given; use one")
-		}
-		return run(c, "")
-	}
-}
-
-// ChosenVHost returns --vhost if it is given, or else "" for all virtual hosts.
-func (c *Call) ChosenVHost() string {
-	if c.Changed("vhost") {
-		return c.VHost
-	}
-	return ""
-}
-
 // done says what was done: a sentence for people, an object for programs.
 func (c *Call) done(o output.Object, format string, args ...any) error {
 	if c.Format == output.Table {
@@ -534,5 +510,5 @@ func (a *App) LocalDataDir() string {
 	case a.Tool != "" || a.wantedCluster != "": // a node in RabbitMQ mode offers commands too
 		dirs = append(dirs, rabbit.Local().DataDir())
 	}
-	return client.FindDataDir(dirs...)
+	return client.OrDevNode(client.FindDataDir(dirs...), client.DevDir)
 }

@@ -46,6 +46,7 @@ var channelsList = Verb{
 	Columns: ChannelColumns.Names(),
 	Example: "brokerctl channels list\nbrokerctl channels list --of-user guest --output json",
 	Flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
 		filterFlags(fs, "connection")
 		fs.String("of-user", "", "only those of this user")
 		fs.String("connection", "", "only those of this connection")

@@ -67,6 +67,9 @@ func (a *App) verb(v Verb) *cobra.Command {
 	if v.Removes != "" {
 		dryRunFlag(cmd.Flags())
 	}
+	if v.sortable() {
+		cmd.Flags().String("sort-by", "", "column to sort by")
+	}
 	noteRepeats(cmd.Flags())
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	if v.Complete != nil {
@@ -79,6 +82,9 @@ func (a *App) verb(v Verb) *cobra.Command {
 func (v Verb) execute(c *Call) (err error) {
 	if err := c.checkFilters(v); err != nil {
 		return err
+	}
+	if c.Bool("all-vhosts") && c.Changed("vhost") {
+		return Usagef("--vhost and --all-vhosts are both given; use one")
 	}
 	c.warnOfTargets()
 	if v.Subject != "" {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/pflag"
 
@@ -118,7 +119,7 @@ var configSet = configVerb(Verb{
 	Use: "set NAME", Short: "Create or update a context from the given flags",
 	Long: "set writes the flags --address, --data-dir, --user, --password-file, --vhost and --tls... into a context. With --store-password the\n" +
 		"password is asked for (or read from BROKERCTL_PASSWORD) and stored, too; the file can be read by its owner only. The first context\n" +
-		"becomes the current one.",
+		"becomes the current one. Files are saved by their absolute paths.",
 	Example: "brokerctl config set prod --address broker1:8672,broker2:8672 --user admin --tls-ca ca.pem\n" +
 		"brokerctl config set local --data-dir /var/lib/brokerd",
 	Subject: "context", Args: AtMost(1, "one name"),
@@ -149,10 +150,17 @@ func (c *Call) changeContext(x *client.Context) error {
 		return Usagef("--address and --data-dir are both given; use one")
 	}
 	for name, field := range map[string]*string{
-		"address": &x.Address, "data-dir": &x.DataDir, "user": &x.User, "password-file": &x.PasswordFile, "vhost": &x.VHost,
-		"tls-ca": &x.TLSCA, "tls-cert": &x.TLSCert, "tls-key": &x.TLSKey, "tls-server-name": &x.TLSServerName, "access-token-file": &x.AccessTokenFile,
+		"address": &x.Address, "user": &x.User, "vhost": &x.VHost, "tls-server-name": &x.TLSServerName,
 	} {
 		Override(c, field, name, c.Text)
+	}
+	for name, field := range map[string]*string{
+		"data-dir": &x.DataDir, "password-file": &x.PasswordFile, "access-token-file": &x.AccessTokenFile,
+		"tls-ca": &x.TLSCA, "tls-cert": &x.TLSCert, "tls-key": &x.TLSKey,
+	} {
+		if err := c.overridePath(field, name); err != nil {
+			return err
+		}
 	}
 	for name, field := range map[string]*bool{
 		"tls": &x.TLS, "insecure-skip-verify": &x.InsecureSkip, "insecure-plaintext": &x.InsecurePlaintext,
@@ -185,6 +193,15 @@ func (c *Call) changeContext(x *client.Context) error {
 	}
 	x.PasswordFile = ""
 	return nil
+}
+
+// overridePath is Override for a path. It makes that absolute, so that the context works in any directory.
+func (c *Call) overridePath(field *string, flag string) (err error) {
+	Override(c, field, flag, c.Text)
+	if c.Changed(flag) && *field != "" && *field != "-" {
+		*field, err = filepath.Abs(*field)
+	}
+	return client.FileProblem(err)
 }
 
 var configDelete = configVerb(Verb{

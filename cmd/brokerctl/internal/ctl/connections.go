@@ -70,6 +70,7 @@ var connectionsList = Verb{
 	Columns: ConnectionColumns.Names(),
 	Example: "brokerctl connections list\nbrokerctl connections list --of-user guest --columns name,user,state,connected",
 	Flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
 		filterFlags(fs, "name")
 		fs.String("of-user", "", "only those of this user")
 	},
@@ -104,7 +105,10 @@ var connectionsClose = Verb{
 		fs.Bool("all", false, "all connections")
 	},
 	Run: func(c *Call) error {
-		r := &adminv1.CloseConnectionsRequest{Vhost: c.ChosenVHost(), User: c.Text("of-user"), Reason: c.Text("reason"), All: c.Bool("all")}
+		r := &adminv1.CloseConnectionsRequest{User: c.Text("of-user"), Reason: c.Text("reason"), All: c.Bool("all")}
+		if c.name == "" || c.Changed("vhost") { // one connection is no reason to speak of all virtual hosts
+			r.Vhost = c.ChosenVHost()
+		}
 		several := r.Vhost != "" || r.User != "" || r.All
 		switch {
 		case c.name == "" && !several:

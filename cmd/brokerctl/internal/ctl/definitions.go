@@ -2,12 +2,14 @@ package ctl
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/definitions"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -30,10 +32,11 @@ var stepColumns = output.Columns[*adminv1.DefinitionStep]{
 }
 
 var definitionsExport = Verb{
-	Use: "export [FILE]", Short: "Export definitions as RabbitMQ's JSON",
+	Use: "export [FILE]", Short: "Export definitions as RabbitMQ's JSON, or as YAML",
 	Long: "export writes users, virtual hosts, permissions, policies, queues, exchanges and bindings to a file or to\n" +
 		"standard output. The file has mode 0600, because it contains password hashes. --vhost exports one virtual\n" +
-		"host. A warning names what RabbitMQ would refuse; --for rabbitmq translates that, and says what becomes of it.",
+		"host. A warning names what RabbitMQ would refuse; --for rabbitmq translates that, and says what becomes of it.\n" +
+		"--output yaml exports YAML to standard output, or to a file that ends in .yaml or .yml.",
 	Example: "brokerctl definitions export --file definitions.json\nbrokerctl definitions export --vhost /",
 	Args:    AtMost(1, "one file"),
 	Flags: func(fs *pflag.FlagSet) {
@@ -49,6 +52,9 @@ var definitionsExport = Verb{
 		if err != nil {
 			return err
 		}
+		if data, err = c.inOutputFormat(data, file); err != nil {
+			return err
+		}
 		if file == "" || file == "-" {
 			_, err := c.Out.Write(data)
 			return WriteProblem(err)
@@ -58,6 +64,21 @@ var definitionsExport = Verb{
 		}
 		return c.done(output.Object{{Name: "file", Value: file}, {Name: "bytes", Value: len(data)}}, "wrote %d bytes to %s", len(data), file)
 	},
+}
+
+// inOutputFormat converts an export for --output yaml. A file with another ending stays JSON, because
+// scripts pass that flag for the report of what was written.
+func (c *Call) inOutputFormat(export []byte, file string) ([]byte, error) {
+	ending := strings.ToLower(filepath.Ext(file))
+	takesYAML := file == "" || file == "-" || ending == ".yaml" || ending == ".yml"
+	if c.Format != output.YAML || !takesYAML {
+		return export, nil
+	}
+	data, err := definitions.ToYAML(export)
+	if !definitions.FitsYAML(data) {
+		c.Warn("this is too large to be imported as one YAML file; export JSON for that")
+	}
+	return data, err
 }
 
 // ExportDefinitions returns the JSON with a line end.
@@ -82,7 +103,7 @@ func (c *Call) ExportDefinitions(vhost string) ([]byte, error) {
 }
 
 func fileFlag(fs *pflag.FlagSet) {
-	fs.String("file", "", "the file (or as an argument), - for standard input or output")
+	fs.StringP("file", "f", "", "the file (or as an argument), - for standard input or output")
 }
 
 // showPlan prints the steps of a plan and, except in CSV, its totals and warnings.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/definitions"
-	"github.com/brokerd/brokerd/admin/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -119,8 +118,7 @@ func (c *Call) applyDefinitions(name string, files []*adminv1.DefinitionFile, fi
 	r, err := c.definitions().ApplyDefinitions(c.Long(), &adminv1.ApplyDefinitionsRequest{
 		Definitions: u.data, File: u.name, Files: u.files, Vhost: c.ChosenVHost(), Prune: c.Bool("prune"), DryRun: c.Bool("dry-run"),
 		Owner: c.Text("owner"), Alter: c.Bool("alter"), Force: c.Bool("force"), Fingerprint: fingerprint})
-	if code := status.Code(err); !c.Bool("dry-run") && (code == codes.Canceled || code == codes.DeadlineExceeded ||
-		(code == codes.Unavailable && socket.Unreached(status.Convert(err).Message()))) {
+	if client.InDoubt(err) {
 		c.Warn("if the node has got the request, the change may have been made; applying again settles that")
 	}
 	return r.GetPlan(), u.explain(err)

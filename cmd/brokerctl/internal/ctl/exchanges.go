@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/definitions"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -121,7 +122,7 @@ var exchangesDeclare = Verb{
 		argumentFlag(fs)
 	},
 	Run: func(c *Call) error {
-		arguments, err := c.table("argument")
+		arguments, err := c.arguments(definitions.Exchanges)
 		if err != nil {
 			return err
 		}

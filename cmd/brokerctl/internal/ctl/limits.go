@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -91,13 +90,17 @@ var limitsList = Verb{
 	Columns: LimitColumns.Names(),
 	Example: "brokerctl limits list\nbrokerctl limits list user app --output json",
 	Args:    AtMost(2, "a kind and a name"),
+	Flags:   everyVHost,
 	Run: func(c *Call) error {
 		kind, name := c.Arg(0, ""), c.Arg(1, "")
 		switch kind {
 		case "":
 			return List(c, LimitColumns, Chained(c.VHostLimitPages(c.ChosenVHost()), c.UserLimitPages("")))
 		case KindVHost:
-			return List(c, LimitColumns, c.VHostLimitPages(cmp.Or(name, c.ChosenVHost())))
+			if name == "" {
+				name = c.ChosenVHost()
+			}
+			return List(c, LimitColumns, c.VHostLimitPages(name))
 		case KindUser:
 			return List(c, LimitColumns, c.UserLimitPages(name))
 		}

@@ -100,12 +100,14 @@ func printRows[T any](c *Call, w io.Writer, columns output.Columns[T], items []T
 	if err != nil {
 		return UsageError(err)
 	}
+	fetch, err := sorted(c, columns, OnePage(items))
+	if err != nil {
+		return err
+	}
 	l := output.NewList(w, c.Format, selected.Names(), !c.NoHeaders)
 	l.Fit(width)
-	for _, item := range items {
-		if err := l.Row(selected.Values(item)); err != nil {
-			return WriteProblem(err)
-		}
+	if _, err := fetch.Each(func(item T) error { return l.Row(selected.Values(item)) }); err != nil {
+		return WriteProblem(err)
 	}
 	return WriteProblem(l.Close())
 }
@@ -115,6 +117,9 @@ func List[T any](c *Call, columns output.Columns[T], fetch Fetcher[T]) error {
 	selected, err := columns.Select(c.Columns, c.Format)
 	if err != nil {
 		return UsageError(err)
+	}
+	if fetch, err = sorted(c, columns, fetch); err != nil {
+		return err
 	}
 	return c.Repeat(func(w io.Writer) error {
 		l := output.NewList(w, c.Format, selected.Names(), !c.NoHeaders)

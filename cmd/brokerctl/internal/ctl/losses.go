@@ -42,6 +42,7 @@ var LossesCommand = Verb{
 		"If they were lost in several bursts, each of the last three also has a command of its own.",
 	Example: "brokerctl losses --queue audit --since 7d",
 	Flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
 		fs.String("since", "24h", "from this time on: a date, RFC 3339, or an age")
 		fs.String("queue", "", "only this queue")
 		fs.String("exchange", "", "only this exchange; amq.default is the default exchange")

@@ -237,6 +237,7 @@ var queuesShrink = Verb{
 	Args:    AtMost(1, "one node"), Complete: CompleteNodes, Flags: manyFlags,
 	Run: func(c *Call) error {
 		if len(c.Args) > 0 && !c.Bool("dry-run") {
+			c.tellScope()
 			if err := c.confirm("Take the copies of quorum queues and streams on %s away", c.Args[0]); err != nil {
 				return err
 			}

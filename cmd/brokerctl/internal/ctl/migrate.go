@@ -78,6 +78,9 @@ func (c *Call) rabbitOptions(flag string) (*adminv1.MigrationOptions, error) {
 	if o.Vhosts, _ = c.Cmd.Flags().GetStringSlice("vhosts"); c.Changed("vhost") {
 		o.Vhosts = append(o.Vhosts, c.VHost)
 	}
+	if len(o.Vhosts) == 0 {
+		c.tellScope()
+	}
 	if file := c.Text(flag + "-ca"); file != "" {
 		pem, err := c.ReadFile(file, maxAuthorities)
 		if err != nil {

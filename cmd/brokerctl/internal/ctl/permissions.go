@@ -47,6 +47,7 @@ var permissionsList = Verb{
 	Example: "brokerctl permissions list\nbrokerctl permissions list guest --vhost / --output json",
 	Subject: "user", Optional: true, Args: AtMost(1, "one user"), Complete: completeUsers,
 	Flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
 		filterFlags(fs, "user")
 	},
 	Run: func(c *Call) error {
@@ -129,6 +130,7 @@ var topicList = Verb{
 	Example: "brokerctl permissions topic list",
 	Subject: "user", Optional: true, Args: AtMost(1, "one user"), Complete: completeUsers,
 	Flags: func(fs *pflag.FlagSet) {
+		everyVHost(fs)
 		filterFlags(fs, "user")
 	},
 	Run: func(c *Call) error {

@@ -91,7 +91,7 @@ var policiesSet = Verb{
 		}
 		foreseen, err := c.previews().PreviewPolicy(c.Ctx, &adminv1.PreviewPolicyRequest{Policy: p})
 		if c.Bool("dry-run") {
-			return c.showDryRun(foreseen.GetEffects(), err)
+			return c.showDryRun(foreseen.GetEffects(), c.withMeantKeys(err, p))
 		}
 		created, err := c.PutPolicy(p)
 		if err != nil {
@@ -163,7 +163,7 @@ func (c *Call) PutPolicy(p *adminv1.Policy) (created bool, _ error) {
 		c.warnEnded(policyNoun(p.Operator), p.Name, ended)
 	}
 	c.WarnAll(r.GetWarnings())
-	return r.GetCreated(), err
+	return r.GetCreated(), c.withMeantKeys(err, p)
 }
 
 var policiesDelete = Verb{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/definitions"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -76,7 +77,7 @@ func needsContents(column string) bool {
 func (c *Call) QueuePages(request *adminv1.ListQueuesRequest) Fetcher[*adminv1.Queue] {
 	return func(token string) (Page[*adminv1.Queue], error) {
 		request.CountBytes = len(c.Columns) == 0 && (c.Format == output.JSON || c.Format == output.YAML) ||
-			slices.ContainsFunc(c.Columns, needsContents)
+			slices.ContainsFunc(c.Columns, needsContents) || needsContents(c.sortColumn())
 		request.WithPolicyDefinition = slices.Contains(c.Columns, PolicyDefinitionColumn)
 		return pages(c, c.Queues().ListQueues, request, (*adminv1.ListQueuesResponse).GetQueues)(token)
 	}
@@ -151,7 +152,7 @@ var queuesDeclare = Verb{
 		argumentFlag(fs)
 	},
 	Run: func(c *Call) error {
-		arguments, err := c.table("argument")
+		arguments, err := c.arguments(definitions.Queues)
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/definitions"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -131,7 +132,7 @@ func streamFlags(fs *pflag.FlagSet) {
 
 // streamArguments returns the queue arguments of a new stream. maxAge may be empty.
 func (c *Call) streamArguments(maxAge string) (map[string]*adminv1.Value, error) {
-	args, err := c.table("argument")
+	args, err := c.arguments(definitions.Queues)
 	if err != nil {
 		return nil, err
 	}

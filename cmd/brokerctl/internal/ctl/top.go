@@ -89,6 +89,7 @@ func runTop(c *Call) error {
 	if err != nil {
 		return err
 	}
+	c.tellScope() // before the screen is drawn
 	in, ok := c.Cmd.InOrStdin().(*os.File)
 	out, _ := c.Out.(*os.File)
 	if ok && Terminal(in) && Terminal(out) && !c.Changed("output") && !c.Changed("columns") && os.Getenv("TERM") != "dumb" {
