@@ -28,6 +28,10 @@ STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["/usr/bin/brokerctl", "health", "--local"]
 ENTRYPOINT ["/usr/bin/brokerd"]
 
+# deploy/compose.yaml makes its secrets and certificates in this image.
+FROM ${BASE} AS setup
+COPY --from=build /out/usr/bin/brokerctl /usr/bin/
+
 # deploy/rabbitmq/Dockerfile makes the same image of a release's programs.
 FROM ${BASE}
 COPY --from=build /src/deploy/rabbitmq/install-admin.sh /tmp/

@@ -43,6 +43,7 @@ def setUpModule() -> None:
         podman("import", "--quiet", '--change=CMD ["true"]', BASE, services[name]["image"])
     # Compose could not give a build the mounts that build_source needs.
     build_source("plain", services["node1"]["build"]["context"], "--target", services["node1"]["build"]["target"])
+    build_source("deploy-setup", services["setup"]["build"]["context"], "--target", services["setup"]["build"]["target"])
     podman("tag", "plain", *(f"deploy-{node}" for node in PAGES))
 
 
@@ -52,6 +53,18 @@ def await_health(container: str) -> None:
 
 def brokerctl(node: str, *command: str) -> str:
     return compose("exec", "-T", node, "brokerctl", *command)
+
+
+def on_workstation(*command: str, **variables: str) -> str:
+    """Runs the image's brokerctl outside the containers."""
+    return run(f"{storage.name}/brokerctl", *command, env={"HOME": storage.name} | variables, stdout=subprocess.PIPE).stdout
+
+
+def save_context(password: str) -> None:
+    for file in "/usr/bin/brokerctl", "/secrets/tls/ca.pem":
+        podman("cp", f"deploy-node1-1:{file}", storage.name)
+    on_workstation("config", "set", "compose", "--address", "127.0.0.1:8672,127.0.0.1:8673,127.0.0.1:8674",
+                   "--tls-ca", f"{storage.name}/ca.pem", "--user", "app", "--store-password", BROKERCTL_PASSWORD=password)
 
 
 def await_cluster() -> None:
@@ -104,7 +117,8 @@ class Compose(unittest.TestCase):
         for port in PAGES.values():
             self.assertIn("page.js", get(port, "/", password))
             self.assertIn("administrator", get(port, "/api/whoami", password))
-        brokerctl("node1", "queues", "declare", "orders", "--type", "quorum")
+        save_context(password)
+        on_workstation("queues", "declare", "orders", "--type", "quorum")
         brokerctl("node1", "queues", "publish", "orders", "a pair of shoes", "--persistent")
 
         before = starts()
@@ -129,7 +143,7 @@ class Compose(unittest.TestCase):
         compose("up", "-d")
         await_cluster()
         self.assertEqual(compose("logs", "setup").split()[-1], password)
-        self.assertIn("a pair of shoes", brokerctl("node2", "queues", "peek", "orders"))
+        self.assertIn("a pair of shoes", on_workstation("queues", "peek", "orders"))
 
     def test_variables_count_at_the_first_start(self) -> None:
         password = r"""it's "$1" #\n &"""

@@ -185,7 +185,7 @@ documents = [(d, "alone") for d in ("getting-started.md", "retries.md")] + [(d, 
 documents = [(d, home) for d, home in documents if d in os.environ.get("DOCS", d).split()]
 machines = Network(views)
 try:
-    for name in ("alone", "rabbit", "node1", "node2", "node3", "node4", "broker"):
+    for name in ("alone", "rabbit", "node1", "node2", "node3", "node4", "broker", "workstation"):
         add_machine(name)
     for other in ("amd64.rpm", "arm64.tar.gz"):
         shutil.copy(re.sub("amd64.deb$", other, package), f"{machines['alone'].root}/root/brokerd.{other}")
@@ -194,6 +194,8 @@ try:
         if (document, home) == ("retries.md", "alone"):
             check_package(machines[home])
             check_arm64(machines[home])
+        if document == "three-nodes.md":
+            machines["workstation"].type("cd / && brokerctl queues show hello")
         if document == "from-rabbitmq.md":
             machines["node2"].type("brokerctl queues list --output csv --columns name,type,messages | grep invoices,quorum,1000")
         if document == "upgrading.md":

@@ -82,6 +82,7 @@ exec dpkg --status "${@:$#}" >/dev/null
 
 # Nor is there sshd: the other machines' files are below /run/machines.
 SCP = r"""#!/bin/bash
+[[ $# == 2 && $1 == *:* ]] && exec cp "/run/machines/${1%%:*}/${1#*:}" "$2"
 for last; do :; done
 to=/run/machines/${last%%:*}/${last#*:}
 [[ $last == *:* && -d ${to%/*} ]] || exit 1

@@ -69,8 +69,8 @@ def pair(site: Site) -> Ledger:
         site.machines[name].write(FILE, DEFINITIONS)
     for name in NODES:
         site.on(name, f"echo 'definitions: {{load: {FILE}}}' >>/etc/brokerd/brokerd.yaml")
-    listen, certify, start = blocks(STANDBY, "Prepare the machines")
-    site.type(listen)
+        site.on(name, f"systemctl restart brokerd\n{site.broker.healthy}")
+    certify, start = blocks(STANDBY, "Prepare the machines")
     site.type(certify)
     site.type(start, WEST)
     site.follow(STANDBY, "Pair the clusters", **NAMES)
