@@ -53,7 +53,7 @@ func unservedMark(dir string) string { return filepath.Join(dir, "rejoining") }
 func checkRejoined(dir string) error {
 	switch _, err := os.Stat(rejoinDir(dir)); {
 	case err == nil:
-		return fmt.Errorf("a rejoin is unfinished: repeat it (brokerd rejoin --help), or move %s away to start without the messages in it", rejoinDir(dir))
+		return fmt.Errorf("a rejoin is unfinished: repeat it (%s), or move %s away to start without the messages in it", shell.Server("rejoin --help"), rejoinDir(dir))
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, fs.ErrPermission):
 		return nil // opening the data directory fails too, with a better message
 	case !errors.Is(err, fs.ErrNotExist):

@@ -25,6 +25,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/shell"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/internal/textfile"
 )
@@ -190,7 +191,7 @@ func (t Target) Dial() (*grpc.ClientConn, error) {
 }
 
 // startHint leads to the cause if a node exits at once, as it does after a typo in its configuration.
-const startHint = "if it does not start, read its log and run 'brokerd config check'"
+var startHint = "if it does not start, read its log and run '" + shell.Server("config check") + "'"
 
 func (t Target) dialSocket(options []grpc.DialOption) (*grpc.ClientConn, error) {
 	path := socket.Path(t.DataDir)

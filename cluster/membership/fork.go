@@ -16,7 +16,7 @@ import (
 )
 
 // RejoinRemedy is what to do about a node on the smaller side of a fork.
-const RejoinRemedy = "stop that node, let it rejoin with its messages (brokerd rejoin --help), and start it"
+var RejoinRemedy = "stop that node, let it rejoin with its messages (" + shell.Server("rejoin --help") + "), and start it"
 
 // Fork is another node whose metadata is not that of this node.
 type Fork struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/shell"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -134,7 +135,7 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 				c.awaiting.note(awaitsMajority + "; missing: " + missing)
 			}
 			c.log.Warn("waiting for a majority of the cluster", "missing", missing, "error", cmp.Or(c.meta.Fenced(), err), "advice",
-				"if they have moved, name the address of one in cluster.join; if a majority is gone for good, stop this node and see brokerd recover")
+				"if they have moved, name the address of one in cluster.join; if a majority is gone for good, stop this node and see "+shell.Server("recover"))
 		}
 		tasks.Sleep(ctx, tasks.FirstPause)
 	}

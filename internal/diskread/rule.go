@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/shell"
 	"github.com/brokerd/brokerd/internal/syserr"
 )
 
@@ -16,8 +17,8 @@ import (
 const Patience = time.Minute
 
 // Remedy is the advice for an operator about an error for which OfDisk holds.
-const Remedy = "check the disk: the node keeps its files and tries again; if sectors are lost for good, " +
-	"stop the node and run brokerd salvage"
+var Remedy = "check the disk: the node keeps its files and tries again; if sectors are lost for good, " +
+	"stop the node and run " + shell.Server("salvage")
 
 // Failed reports whether err means that data could not be read, and so is no sign of damage. That
 // includes missing permissions and a lack of file descriptors or memory.

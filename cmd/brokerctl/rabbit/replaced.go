@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
+	"github.com/brokerd/brokerd/internal/shell"
 )
 
 // Replaced are RabbitMQ's commands that have no meaning here, with advice. Those marked done
@@ -39,7 +40,7 @@ var Replaced = []struct {
 	{Names: "certificates", answer: "brokerctl nodes show lists the certificates, check_certificate_expiration looks at their dates"},
 	{Names: "cipher_suites list_ciphers list_hashes", answer: "the ciphers are those that Go considers safe: amqp.tls.min_version chooses the oldest version of TLS"},
 	{Names: "encode decode encrypt_conf_value decrypt_conf_value", example: "secret", answer: "RabbitMQ mode reads values that RabbitMQ has encrypted, but makes none: give secrets as environment variables, or in a file that only brokerd may read"},
-	{Names: "command_line_arguments os_env", answer: "brokerctl environment shows all settings, brokerd config print where they come from"},
+	{Names: "command_line_arguments os_env", answer: "brokerctl environment shows all settings, " + shell.Server("config print") + " where they come from"},
 	{Names: "list_network_interfaces resolve_hostname resolver_info", answer: "ask the system of the node: ip address, getent hosts"},
 	{Names: "enable_auth_attempt_source_tracking disable_auth_attempt_source_tracking",
 		answer: "brokerctl logs shows who was refused and from where"},
@@ -51,7 +52,7 @@ var Replaced = []struct {
 	{Names: "maybe_stuck",
 		answer: "/debug/pprof/goroutine?debug=2 on the HTTP listener shows what each goroutine waits for; brokerctl doctor looks for trouble"},
 	{Names: "force_boot force_standalone_khepri_boot",
-		answer: "a node starts as soon as a majority of its cluster does; if that is lost for ever, brokerd recover makes a cluster of the node that is left"},
+		answer: "a node starts as soon as a majority of its cluster does; if that is lost for ever, " + shell.Server("recover") + " makes a cluster of the node that is left"},
 	{Names: "sync_queue cancel_sync_queue", example: "orders",
 		answer: "queues have no mirrors: brokerctl queues show names the leader, brokerctl queues move changes it"},
 	{Names: "update_cluster_nodes rename_cluster_node change_cluster_node_type", example: "node1",

@@ -1,0 +1,33 @@
+package build
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestAdviceNamesTheRightProgram finds texts that name a command of brokerd which reads a node's settings.
+// In RabbitMQ mode, it would look in the wrong place.
+func TestAdviceNamesTheRightProgram(t *testing.T) {
+	advice := regexp.MustCompile(`(?m)^\s*[^/\s][^/\n]*"[^"\n]*brokerd (recover|rejoin|salvage|config (check|print))\b.*`)
+	tree := os.DirFS("../..")
+	for _, root := range []string{"admin", "cluster", "cmd/brokerctl", "frontend", "internal", "node", "store"} {
+		err := fs.WalkDir(tree, root, func(name string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+				return err
+			}
+			source, err := fs.ReadFile(tree, name)
+			if strings.Contains(string(source), "brokerd ") {
+				for _, line := range advice.FindAll(source, -1) {
+					t.Errorf("%s: use shell.Server in %s", name, line)
+				}
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
