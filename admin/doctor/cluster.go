@@ -100,9 +100,13 @@ const leaderless = "the metadata group has no leader, so nothing can be declared
 
 func (d *diagnosis) reachable() {
 	majority := d.reachesMajority()
-	if !majority {
+	reason := d.Broker.Cluster().Leaderless()
+	switch {
+	case reason != "" && d.behindFirewall():
+		return // the others only seem to be away
+	case !majority:
 		d.inMinority()
-	} else if reason := d.Broker.Cluster().Leaderless(); reason != "" {
+	case reason != "":
 		d.found(critical, &adminv1.Finding{Finding: leaderless,
 			Evidence: reason, Remedy: "start the nodes that are down, restore their network, or give them room on their disks"})
 	}
@@ -114,6 +118,12 @@ func (d *diagnosis) reachable() {
 				evidence = "it may be serving other clients; by the outdated view of this node, " + evidence
 			}
 			evidence += d.copiesOn(n.GetId())
+			if links := d.Broker.Cluster().Network(); links != nil && links.OnlyCalls(n.GetId()) {
+				d.found(s, &adminv1.Finding{Object: n.GetName(), Finding: fmt.Sprintf("node '%s' runs, but cannot be reached", n.GetName()),
+					Evidence: fmt.Sprintf("it reaches node '%s', but its port at %s takes no connections from there; %s", d.Name, n.GetAddress(), evidence),
+					Remedy:   openPort(n.GetAddress())})
+				continue
+			}
 			what, remedy := "cannot be reached", "start it"
 			if silent {
 				remedy = "start it if it has stopped, check its machine and its network"
@@ -126,12 +136,32 @@ func (d *diagnosis) reachable() {
 				remedy += fmt.Sprintf(", or remove it if it is lost for good (%s)", shell.Offer(d.ClusterID, "cluster remove", n.GetName()))
 			}
 			if n.GetUnfit() == "" {
-				remedy += "; if it does not start, read its log and run 'brokerd config check' on its machine"
+				remedy += "; if it does not start, read its log and run '" + shell.Server("config check") + "' on its machine"
 			}
 			d.found(s, &adminv1.Finding{Object: n.GetName(), Finding: fmt.Sprintf("node '%s' %s", n.GetName(), what),
 				Evidence: evidence, Remedy: remedy})
 		}
 	}
+}
+
+// behindFirewall makes a finding if this node reaches others, and none of them reaches it.
+func (d *diagnosis) behindFirewall() bool {
+	c := d.Broker.Cluster()
+	if c.Network() == nil {
+		return false
+	}
+	deaf, address := c.Network().UnheardBy(), c.Network().Advertised()
+	if len(deaf) == 0 {
+		return false
+	}
+	d.found(critical, &adminv1.Finding{Object: d.Name, Finding: fmt.Sprintf("no other node can reach node '%s', so nothing can be declared here", d.Name),
+		Evidence: fmt.Sprintf("it reaches %s, but no connection from there arrives at %s", strings.Join(c.NodeNames(deaf), " and "), address),
+		Remedy:   openPort(address)})
+	return true
+}
+
+func openPort(address string) string {
+	return fmt.Sprintf("let the firewall pass the other nodes' connections to %s, or correct cluster.advertise if that is not the node's address", address)
 }
 
 // inMinority reports that this node reaches too few others. It cannot know which side has failed.

@@ -41,9 +41,10 @@ type report map[string]bool
 
 // detector is the state of the failure detector.
 type detector struct {
-	mu      sync.Mutex // never held during I/O
-	nodes   map[string]*watched
-	changed tasks.Broadcast // closed at the next change; nil if no goroutine waits
+	mu       sync.Mutex // never held during I/O
+	nodes    map[string]*watched
+	watchers map[string]int  // connections for this node's beats, by the node that takes them
+	changed  tasks.Broadcast // closed at the next change; nil if no goroutine waits
 }
 
 // watched is what the detector knows of one node.
@@ -59,6 +60,8 @@ type watched struct {
 	choked  bool   // see echo.go
 	pulse   Pulse
 	route   *route // never nil
+	// closedSince is when its port began to refuse or ignore connections, or zero; see oneway.go.
+	closedSince time.Time
 	// answered is the process that has last answered a dial; see callback.go.
 	answered [runSize]byte
 }
@@ -183,7 +186,9 @@ func (n *Network) setWatched(nodes []string) (added bool) {
 func (n *Network) listen(ctx context.Context, w *watched) {
 	for ctx.Err() == nil {
 		pause := time.After(n.options.FailureTimeout / beatsPerTimeout)
-		switch c, err := n.dialVia(ctx, w.node, kindBeats, ""); {
+		c, err := n.dialVia(ctx, w.node, kindBeats, "")
+		n.detector.noteDial(w, err)
+		switch {
 		case err == nil:
 			err = n.receiveBeats(ctx, w, c)
 			n.detector.update(func() bool {
@@ -273,6 +278,7 @@ func (n *Network) sendBeats(c *conn) {
 	if err != nil {
 		return
 	}
+	defer n.detector.noteWatcher(c.peer.Node)()
 	tick := clock.NewTicker(min(max(time.Duration(period), minBeatPeriod), time.Minute))
 	defer tick.Stop()
 	out := direct(c)
