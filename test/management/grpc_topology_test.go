@@ -123,7 +123,9 @@ func TestWatcherThatDoesNotReadIsEnded(t *testing.T) {
 		// Without a fixed window, the client's library would read megabytes ahead.
 		conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithStaticStreamWindowSize(64<<10),
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return c.Dial(ctx, socket.Path(n.Config.DataDir)) }))
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+				return c.Dial(ctx, socket.Path(n.Config.DataDir))
+			}))
 		must(t, err)
 		defer conn.Close()
 		stream := watchAfter(t, conn, "", 0)

@@ -36,6 +36,19 @@ func (r *httpRig) browser() func(step) answer {
 		if a.status != s.status || !strings.Contains(a.body, s.want) {
 			r.t.Fatalf("%s %s: %d %s, want %d %s", s.method, s.path, a.status, a.body, s.status, s.want)
 		}
+		var login struct{ Cookies []json.RawMessage }
+		_ = json.Unmarshal([]byte(a.body), &login) // most answers are no login
+		answers := []answer{a}
+		for _, k := range login.Cookies {
+			answers = append(answers, own.ask("-", "PUT", "/api/brokerd/session/cookie", string(k), fromPage...))
+		}
+		for _, one := range answers {
+			var head strings.Builder
+			_ = one.header.Write(&head) // a Builder cannot fail
+			if head.Len() > 4000 {
+				r.t.Errorf("%s %s: a head of %d bytes does not pass nginx", s.method, s.path, head.Len())
+			}
+		}
 		return a
 	}
 }
@@ -107,9 +120,8 @@ func TestSignOn(t *testing.T) {
 	}
 	finish := begin("")
 	r.browser()(step{"PUT", "brokerd/sign-on", finish, 401, "another browser"})
-	if cookies := do(step{"PUT", "brokerd/sign-on", finish, 200, `"name":"ann"`}).header["Set-Cookie"]; len(cookies) < 4 {
-		t.Errorf("only %d cookies", len(cookies))
-	}
+	do(step{"PUT", "brokerd/sign-on", finish, 200, `"cookies":[{`})
+	do(step{"PUT", "brokerd/session/cookie", `{"name": "other", "value": "x"}`, 400, "name and value"})
 	do(step{"PUT", "brokerd/sign-on", finish, 401, "Try again"})
 	do(step{"GET", "nodes", "", 200, "one"})
 	do(step{"PUT", "brokerd/session", "", 204, ""}) // the token is still good

@@ -43,6 +43,9 @@ type call struct {
 	begun   bool                     // the status and a part of the body are sent
 	cuts    []string                 // what the response leaves out; see noteCut
 
+	cookieBytes int // in the response so far
+	lateCookies []lateCookie
+
 	publishers *adminv1.CountPublishersResponse // cached by showPublishers
 	diagnose   func(*adminv1.Queue) string      // cached by showDiagnosis
 }

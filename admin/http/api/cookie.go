@@ -16,11 +16,16 @@ import (
 )
 
 const (
-	// cookiePart is what fits into one cookie beside its name, in bytes. Longer values are split.
-	cookiePart = 4000
+	// cookiePart is the length in bytes at which a value is split into several cookies.
+	cookiePart = 3000
 	// maxCookieParts keeps a request's header within what browsers and this server accept.
-	maxCookieParts = 6
+	maxCookieParts = 8
+	// cookieRoom bounds the bytes of cookies in one response. Proxies often allow only 4 KiB for its head.
+	cookieRoom = 3200
 )
+
+// lateCookie had no room in a response. The page gets it in the body, and has it set by putCookie.
+type lateCookie struct{ name, value string }
 
 func partName(name string, part int) string {
 	if part == 0 {
@@ -41,19 +46,47 @@ func (c *call) cookie(name string) string {
 	return value.String()
 }
 
-// setCookie deletes the cookie if value is empty.
+// setCookie deletes the cookie if value is empty. What has no room goes to c.lateCookies.
 func (c *call) setCookie(name, value string, life time.Duration) {
 	for part := range maxCookieParts {
-		k := &nethttp.Cookie{Name: partName(name, part), Value: value[:min(len(value), cookiePart)], Path: c.cookiePath(),
-			HttpOnly: true, SameSite: nethttp.SameSiteStrictMode, MaxAge: int(life.Seconds()),
-			Secure: c.browserHasTLS()}
-		if value = value[len(k.Value):]; k.Value == "" {
-			k.MaxAge = -1
-		}
-		if part == 0 || k.Value != "" || len(c.r.CookiesNamed(k.Name)) > 0 {
-			nethttp.SetCookie(c.w, k)
+		name, piece := partName(name, part), value[:min(len(value), cookiePart)]
+		value = value[len(piece):]
+		switch {
+		case piece != "" && c.cookieBytes+len(piece) > cookieRoom:
+			c.lateCookies = append(c.lateCookies, lateCookie{name, piece})
+		case part == 0 || piece != "" || len(c.r.CookiesNamed(name)) > 0:
+			c.writeCookie(name, piece, life)
 		}
 	}
+}
+
+func (c *call) writeCookie(name, value string, life time.Duration) {
+	k := &nethttp.Cookie{Name: name, Value: value, Path: c.cookiePath(), HttpOnly: true, SameSite: nethttp.SameSiteStrictMode,
+		MaxAge: int(life.Seconds()), Secure: c.browserHasTLS()}
+	if value == "" {
+		k.MaxAge = -1
+	}
+	c.cookieBytes += len(k.String())
+	nethttp.SetCookie(c.w, k)
+}
+
+// putCookie sets a lateCookie. That is sealed, and of no use without the first part of the session's
+// cookie, which no script ever sees.
+func putCookie(c *call) (any, error) {
+	f := c.loginFields("name", "value")
+	name, value := f.text("name"), f.text("value")
+	if f.err != nil {
+		return nil, f.err
+	}
+	known := false
+	for part := range maxCookieParts {
+		known = known || name == partName(c.renewalCookie(), part) || (part > 0 && name == partName(c.cookieName(), part))
+	}
+	if !known || len(value) > cookiePart {
+		return nil, bad("name and value: want one of the cookies in the answer of a login")
+	}
+	c.writeCookie(name, value, c.api.SessionLife)
+	return nil, nil
 }
 
 // sealer encrypts the cookie of one name, so that one cookie cannot stand in for another.
@@ -71,22 +104,29 @@ type sealed struct {
 	Value any
 }
 
-// seal stores v in a cookie that only the nodes of this cluster can read or make. Compression
-// undoes the base64 of tokens, because proxies often allow only 4 KiB of response header.
+// seal stores v in a cookie that only the nodes of this cluster can read or make.
 func (c *call) seal(name string, v any, until time.Time) error {
+	value, err := c.sealedValue(name, v, until)
+	if err == nil {
+		c.setCookie(name, value, time.Until(until))
+	}
+	return err
+}
+
+// sealedValue returns the value for seal. Compression undoes the base64 of tokens.
+func (c *call) sealedValue(name string, v any, until time.Time) (string, error) {
 	var plain bytes.Buffer
 	z, _ := flate.NewWriter(&plain, flate.HuffmanOnly) // the level is valid
 	if err := json.NewEncoder(z).Encode(sealed{until, v}); err != nil {
-		return err
+		return "", err
 	}
 	_ = z.Close() // a bytes.Buffer cannot fail
 	value := base64.RawURLEncoding.EncodeToString(c.api.sealer(name).Seal(nil, nil, plain.Bytes(), nil))
 	if len(value) > maxCookieParts*cookiePart {
-		return bad("the session needs %d bytes of cookies, and at most %d are allowed: let the provider issue smaller tokens",
+		return "", bad("the session needs %d bytes of cookies, and at most %d are allowed: let the provider issue smaller tokens",
 			len(value), maxCookieParts*cookiePart)
 	}
-	c.setCookie(name, value, time.Until(until))
-	return nil
+	return value, nil
 }
 
 // unseal reads what seal has stored into the pointer v, unless its time is over.

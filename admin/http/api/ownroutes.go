@@ -6,6 +6,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/session", management, getSession, "who is logged in, and where he may do something", false},
 	{"DELETE", "brokerd/session", anybody, deleteSession, "logs out", false},
 	{"PUT", "brokerd/session", anybody, renewSession, "renews the token of a session from single sign-on", false},
+	{"PUT", "brokerd/session/cookie", anybody, putCookie, `{"name": "", "value": ""}: sets one of the cookies for which the answer of a login had no room`, false},
 	{"GET", "brokerd/sign-on", anybody, listSignOns, "the providers at which the management UI can sign on", false},
 	{"POST", "brokerd/sign-on", anybody, beginSignOn, `{"provider": "", "page": "https://HOST/"}: returns the address to send the browser to`, false},
 	{"PUT", "brokerd/sign-on", anybody, finishSignOn, `{"query": "code=...&state=..."}: logs in with the provider's answer`, false},

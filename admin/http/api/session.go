@@ -64,6 +64,53 @@ type externalSession struct {
 	oauth.Tokens
 	Origin  string    // the link of the chain that has accepted the secret; no other sees it again
 	Expires time.Time // of the identity, if it does
+	Renewal string    // if not empty, Refresh and ID are in the renewal with this Session
+}
+
+// renewal holds the tokens that only a renewal and a logout need, if they do not fit beside the access token.
+type renewal struct{ Session, Refresh, ID string }
+
+func (c *call) renewalCookie() string { return c.cookieName() + "_renewal" }
+
+// storeSession sets the cookies of s. What each request needs comes first.
+func (c *call) storeSession(s externalSession, until time.Time) error {
+	s.Renewal = ""
+	whole, err := c.sealedValue(c.cookieName(), s, until)
+	if err == nil && (len(whole) <= cookiePart || s.Refresh+s.ID == "") {
+		c.setCookie(c.cookieName(), whole, time.Until(until))
+		c.dropRenewal()
+		return nil
+	}
+	r := renewal{rand.Text(), s.Refresh, s.ID}
+	s.Renewal, s.Refresh, s.ID = r.Session, "", ""
+	if err := c.seal(c.cookieName(), s, until); err != nil {
+		return err
+	}
+	return c.seal(c.renewalCookie(), r, until)
+}
+
+// storedSession reads what storeSession has set.
+func (c *call) storedSession() (s externalSession, until time.Time, ok bool) {
+	until, ok = c.unseal(c.cookieName(), &s)
+	if !ok || s.Renewal == "" {
+		return s, until, ok
+	}
+	var r renewal
+	if _, found := c.unseal(c.renewalCookie(), &r); found && r.Session == s.Renewal {
+		s.Refresh, s.ID = r.Refresh, r.ID
+	}
+	return s, until, true
+}
+
+func (c *call) dropRenewal() {
+	if c.cookie(c.renewalCookie()) != "" {
+		c.setCookie(c.renewalCookie(), "", 0)
+	}
+}
+
+func (c *call) endSession() {
+	c.setCookie(c.cookieName(), "", 0)
+	c.dropRenewal()
 }
 
 func (s *externalSession) credentials() auth.Credentials {
@@ -80,8 +127,8 @@ func (c *call) resumeExternal(s externalSession) error {
 	if err := c.identify(s.credentials()); err != errLoginFailed {
 		return err
 	}
-	if s.Refresh == "" { // repeating an outdated password could lock the account
-		c.setCookie(c.cookieName(), "", 0)
+	if s.Refresh == "" && s.Renewal == "" { // repeating an outdated password could lock the account
+		c.endSession()
 	}
 	return errNoLogin
 }
@@ -171,7 +218,7 @@ func (c *call) openSession(s externalSession, until time.Time) (any, error) {
 	switch u := c.user.Stored(); {
 	case c.user.External():
 		s.Origin, s.Expires = c.user.Origin(), c.user.Expires
-		if err := c.seal(c.cookieName(), s, until); err != nil {
+		if err := c.storeSession(s, until); err != nil {
 			return nil, err
 		}
 	case u == nil:
@@ -187,9 +234,8 @@ var errNotManagement = &problem{nethttp.StatusUnauthorized, "not_authorised", "N
 
 // deleteSession tells the page where to end the provider's session too, if there is one.
 func deleteSession(c *call) (any, error) {
-	c.setCookie(c.cookieName(), "", 0)
-	var s externalSession
-	c.unseal(c.cookieName(), &s)
+	c.endSession()
+	s, _, _ := c.storedSession()
 	if client := c.api.client(s.Client); client != nil {
 		c.release() // a slow provider must not hold a worker slot
 		return obj("url", client.LogoutURL(c.ctx(), s.Page, s.Tokens)), nil
@@ -204,6 +250,11 @@ func getSession(c *call) (any, error) {
 		may := func(op auth.Operation) bool { return c.user.Grants.AllowsSome(op, v) }
 		vhosts = append(vhosts, obj("name", v, "configure", may(auth.Configure), "write", may(auth.Write), "read", may(auth.Read)))
 	}
+	late := []*object{}
+	for _, k := range c.lateCookies {
+		late = append(late, obj("name", k.name, "value", k.value))
+	}
 	return obj("name", c.user.Name, "tags", c.user.Tags, "vhosts", vhosts, "cluster", c.api.Broker.ClusterName(), "node", c.ownName(),
-		"version", c.api.Host.Usage().Release, "exchange_types", exchangeTypes(), "cluster_role", roleName(c.api.Admin.Standby().GetRole(), "none")), nil
+		"version", c.api.Host.Usage().Release, "exchange_types", exchangeTypes(), "cluster_role", roleName(c.api.Admin.Standby().GetRole(), "none"),
+		"cookies", late), nil
 }

@@ -110,8 +110,7 @@ func finishSignOn(c *call) (any, error) {
 // renewSession replaces a token that no longer works. The page asks for this, one request at a
 // time. If any request renewed, two nodes could spend one refresh token, which revokes the grant.
 func renewSession(c *call) (any, error) {
-	var s externalSession
-	until, ok := c.unseal(c.cookieName(), &s)
+	s, until, ok := c.storedSession()
 	client := c.api.client(s.Client)
 	if !ok || client == nil || s.Refresh == "" {
 		return nil, errNoLogin
@@ -123,7 +122,7 @@ func renewSession(c *call) (any, error) {
 	}
 	if s.Tokens, err = client.Renew(c.ctx(), s.Page, s.Tokens); err != nil {
 		if errors.Is(err, auth.ErrLoginRefused) {
-			c.setCookie(c.cookieName(), "", 0)
+			c.endSession()
 		}
 		return nil, c.refuseLogin("", err)
 	}

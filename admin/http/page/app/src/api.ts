@@ -22,11 +22,24 @@ export function onLogout(f: () => void) {
   loggedOut = f
 }
 
+/** LoginAnswer is the answer to a sign-on or a renewal. Proxies limit the head of a response, so large tokens take further requests. */
+export interface LoginAnswer {
+  cookies?: { name: string; value: string }[]
+}
+
+export async function setLateCookies(login: LoginAnswer) {
+  for (const cookie of login.cookies ?? []) await send('PUT', 'brokerd/session/cookie', cookie)
+}
+
 let renewal: Promise<Response> | undefined
 
 /** renew replaces the session's token. A refresh token may work only once, so requests and tabs take turns. */
 function renew(): Promise<Response> {
-  const put = () => send('PUT', 'brokerd/session')
+  const put = async () => {
+    const answer = await send('PUT', 'brokerd/session')
+    if (answer.status === 200) await setLateCookies(await answer.clone().json())
+    return answer
+  }
   const inTurn = async () => (navigator.locks ? navigator.locks.request('session', put) : put()) // plain HTTP has no locks
   return (renewal ??= inTurn().finally(() => { renewal = undefined }))
 }

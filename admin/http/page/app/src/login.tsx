@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks'
-import { call } from './api'
+import { call, type LoginAnswer, setLateCookies } from './api'
 import type { Session } from './session'
 import { explain, Field, Notice, useFields } from './ui'
 
@@ -21,7 +21,7 @@ export async function finishSignOn() {
   const query = location.search.slice(1)
   if (!new URLSearchParams(query).has('state')) return
   history.replaceState(null, '', location.pathname + (sessionStorage.getItem(viewKept) ?? ''))
-  await call('PUT', 'brokerd/sign-on', { query }).catch(e => {
+  await call<LoginAnswer>('PUT', 'brokerd/sign-on', { query }).then(setLateCookies).catch(e => {
     throw new Error(reasonOf(e, "Sign-on failed. The node's log has the cause."))
   })
 }

@@ -75,9 +75,10 @@ function rank(t: Trouble): number {
   const { flow: q } = t
   if (critical(t)) return 0
   if (q?.overflow) return 1
-  if (t.losses.length > 0 || t.findings.some(f => !risks.includes(f.check))) return 2
-  if (q && q.in + q.consumers + q.messages_dlx > 0) return 3
-  return 4
+  if (t.losses.length > 0) return 2
+  if (t.findings.some(f => !risks.includes(f.check))) return 3
+  if (q && q.in + q.consumers + q.messages_dlx > 0) return 4
+  return 5
 }
 
 /** firstRows leaves room for the totals and the charts on a laptop. */
