@@ -74,6 +74,7 @@ func TestKubectlHabits(t *testing.T) {
 	expect("", "queues list --sort-by size", client.ExitUsage, `there is no column "size"`)
 	expect("", "connections list -A -p shop", client.ExitUsage, "both given")
 	expect("", "definitions apply -f a -f b", client.ExitUsage, "name a directory")
+	expect("{}", "definitions diff --file missing --file -", 0, "")
 
 	for _, scope := range []string{"", " -p shop"} {
 		exported := n.must(t, strings.Fields("definitions export -o yaml"+scope)...)

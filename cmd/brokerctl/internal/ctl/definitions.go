@@ -103,8 +103,17 @@ func (c *Call) ExportDefinitions(vhost string) ([]byte, error) {
 }
 
 func fileFlag(fs *pflag.FlagSet) {
-	fs.StringP("file", "f", "", "the file (or as an argument), - for standard input or output")
+	fs.String("file", "", "the file (or as an argument), - for standard input or output")
+	fs.VarP(fileAlias{fs}, "filename", "f", "the same as --file")
 }
+
+// fileAlias is kubectl's flag for --file. It is one of its own, so that it can refuse a repetition, of which
+// users of kubectl expect all to count. Released scripts may repeat --file, and mean the last.
+type fileAlias struct{ fs *pflag.FlagSet }
+
+func (a fileAlias) Set(name string) error { return a.fs.Set("file", name) }
+func (a fileAlias) String() string        { return a.fs.Lookup("file").Value.String() }
+func (a fileAlias) Type() string          { return "string" }
 
 // showPlan prints the steps of a plan and, except in CSV, its totals and warnings.
 func (c *Call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {

@@ -56,7 +56,7 @@ func isFilter(f *pflag.Flag) bool {
 // noteRepeats prepares the flags that choose objects for repeatedFilter.
 func noteRepeats(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
-		if f.Value.Type() == "string" && (isFilter(f) || slices.Contains([]string{"name", "to", "queue", "file"}, f.Name)) {
+		if f.Value.Type() == "string" && (isFilter(f) || slices.Contains([]string{"name", "to", "queue", "filename"}, f.Name)) {
 			f.Value = &single{Value: f.Value, flag: f}
 		}
 	})
@@ -66,8 +66,8 @@ func (c *Call) repeatedFilter() (err error) {
 	c.Cmd.Flags().Visit(func(f *pflag.Flag) {
 		if s, ok := f.Value.(*single); ok && s.repeated {
 			err = Usagef("--%s is repeated, but takes one value; run the command once for each", f.Name)
-			if f.Name == "file" { // a prune for each file would delete what the others have
-				err = Usagef("--file is repeated, but takes one value; name a directory that holds the files")
+			if f.Name == "filename" { // a prune for each file would delete what the others have
+				err = Usagef("-f is repeated, but takes one value; name a directory that holds the files")
 			}
 		}
 	})
