@@ -78,7 +78,9 @@ func only10(m *link.Message) bool {
 		fields[i] = it.Next()
 	}
 	present := func(i int) bool { return fields[i].Kind() != wire10.Null }
-	foreignID := func(i int) bool { return fields[i].Kind() == wire10.Ulong || fields[i].Kind() == wire10.Binary }
+	foreignID := func(i int) bool {
+		return fields[i].Kind() == wire10.Ulong || fields[i].Kind() == wire10.Binary || len(fields[i].Bytes()) > block.MaxNameLen
+	}
 	// A request of MQTT 5 has these two, and no id.
 	request := foreignID(wire10.CorrelationID) || bytes.HasPrefix(fields[wire10.ReplyTo].Bytes(), []byte("/exchanges/"))
 	if request && (present(wire10.MessageID) || m.Exchange != "amq.topic") {
@@ -91,12 +93,29 @@ func only10(m *link.Message) bool {
 		return true
 	}
 	for it := sections.ApplicationProperties.Items(); it.Len() > 0; {
-		key, v := it.Next(), it.Next()
-		if bytes.HasPrefix(key.Bytes(), []byte("x-")) || v.Kind() == wire10.Symbol || (v.Kind() == wire10.Timestamp && v.Int()%1000 != 0) {
+		if key, v := it.Next(), it.Next(); bytes.HasPrefix(key.Bytes(), []byte("x-")) || finerThan091(v) {
+			return true
+		}
+	}
+	for it := sections.Annotations.Items(); it.Len() > 0; {
+		if key, v := it.Next(), it.Next(); !ofOneReading(string(key.Bytes())) && finerThan091(v) {
 			return true
 		}
 	}
 	return link.Needs10(m)
+}
+
+// finerThan091 reports whether a value would come back from a header with another type or precision.
+func finerThan091(v wire10.Value) bool {
+	for it := v.Items(); it.Len() > 0; {
+		if v.Kind() == wire10.Map && it.Next().Kind() != wire10.Symbol {
+			return true
+		}
+		if finerThan091(it.Next()) {
+			return true
+		}
+	}
+	return v.Kind() == wire10.Symbol || (v.Kind() == wire10.Timestamp && v.Int()%1000 != 0)
 }
 
 func recordOf(m *link.Message) *block.Record {

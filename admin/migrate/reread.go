@@ -27,8 +27,9 @@ const (
 	// The sample is one of the first maxCandidates messages, behind at most maxReturned that a quorum
 	// queue has taken back from consumers.
 	maxCandidates, maxReturned = 4, 1000
-	// sampleTTL is the least TTL of a sample, in ms. Its second reading is no more than a slightly later start.
-	sampleTTL = 60_000
+	// A message with a TTL below briefTTL, in ms, is never requeued. With a longer one, a message that
+	// expires between its readings would also have expired had the transfer begun a moment later.
+	briefTTL = 60_000
 	// After maxMisses second readings in a row that have moved nothing, a message moves as it is.
 	maxMisses = 4
 	// probation is how many messages must be whole before a queue counts as being of one kind; see readsSingly.
@@ -152,22 +153,27 @@ func (t *transfer) reviewConsumers(ctx context.Context) {
 
 // seeksSample reports whether one of the next messages should be read twice, to learn their protocol.
 func (t *transfer) seeksSample() bool {
-	q := t.origin
 	return !t.sampled && t.candidates < maxCandidates && t.returned < maxReturned &&
-		t.mayReread(&t.began) && q.affordsRereading(0) && (!q.ttl || q.ttlMillis >= sampleTTL)
+		t.mayReread(&t.began) && t.origin.affordsRereading(0) && !t.origin.brief()
 }
 
 // suitsAsSample reports whether a second reading harms neither m nor the applications' consumers. In
 // their presence it costs two returns, because it proves nothing about a plain message.
 func (t *transfer) suitsAsSample(m *link.Message) bool {
-	ttl, expires := expiration(m)
-	if t.reorders(m) || (expires && ttl < sampleTTL) {
+	if t.reorders(m) || brief(m) {
 		return false
 	}
 	if t.alone() {
 		return t.origin.affordsRereading(m.Failures)
 	}
 	return t.last.counts[there].ready > 0 && t.origin.affordsRereading(m.Failures+1)
+}
+
+func (q *queueInfo) brief() bool { return q.ttl && q.ttlMillis < briefTTL }
+
+func brief(m *link.Message) bool {
+	ttl, expires := expiration(m)
+	return expires && ttl < briefTTL
 }
 
 // reorders reports whether a single requeued message may land behind others that were returned.
@@ -177,7 +183,7 @@ func (t *transfer) reorders(m *link.Message) bool {
 
 // harmless reports whether a message of a mixed queue may be read again.
 func (t *transfer) harmless(m *link.Message) bool {
-	return t.mayReread(&t.began) && t.alone() && !t.origin.ttl && !expires(*m) && t.origin.affordsRereading(m.Failures)
+	return t.mayReread(&t.began) && t.alone() && !t.origin.brief() && !brief(m) && t.origin.affordsRereading(m.Failures)
 }
 
 // mayKeep reports whether the first source can requeue only some messages, for a second one beside it.
@@ -191,7 +197,7 @@ func (t *transfer) readsSingly() bool {
 	if !t.mayReread(&t.began) {
 		return false
 	}
-	both := (t.plainSeen || t.examined < probation) && t.mixed() && t.alone() && !t.origin.ttl
+	both := (t.plainSeen || t.examined < probation) && t.mixed() && t.alone() && !t.origin.brief()
 	return t.seeksSample() || t.misses > 1 || (both && !t.mayKeep())
 }
 

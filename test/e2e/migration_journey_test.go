@@ -289,7 +289,7 @@ func (j *journey) migrate(cuts int64, flags ...string) {
 		j.until(fmt.Sprint("cut ", n+1), func() bool { return g.cuts.Load() > before+n })
 	}
 	j.t.Logf("after %d cuts, %d of them of one queue:\n%s", g.cuts.Load(), g.wornCuts.Load(), j.run("migrate", "status"))
-	if moved := j.status().Moved; moved > 0 {
+	if moved := j.status().Moved - len(j.owed["log"]); moved > 0 { // the stream has a port of its own
 		j.t.Errorf("%d messages have passed the cuts", moved)
 	}
 }

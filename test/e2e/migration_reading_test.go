@@ -248,9 +248,9 @@ func (m *migration) publishersOfEachProtocol(old *migrationClient) func() {
 func TestMigrationNamesWhatOneReadingLoses(t *testing.T) {
 	t.Parallel()
 	m := newMigration(t, 1, testrabbit.Options{Version: testrabbit.V4})
-	m.there().withClose(func(old *migrationClient) { old.declare("mixed", amqp.Table{"x-message-ttl": 3_600_000}) })
-	m.sendKinds("mixed", "stst")
+	m.there().withClose(func(old *migrationClient) { old.declare("mixed", amqp.Table{"x-message-ttl": 59_000}) })
 	m.run("migrate", "start", "--from", m.from)
+	m.sendKinds("mixed", "utst") // the first shows that the queue needs AMQP 1.0
 	out, err := m.try("migrate", "finish", "--wait", "2m")
 	if n := depth(t, m.here().Channel, "mixed"); err == nil || n != 4 {
 		t.Errorf("the finish has ended with %v, and moved %d of 4 messages", err, n)
