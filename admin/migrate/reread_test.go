@@ -42,6 +42,15 @@ func TestViewFitsOnlyItsOwnMessage(t *testing.T) {
 	}
 }
 
+func TestBothReadingsOfAnMQTTRequestAreAlike(t *testing.T) {
+	t.Parallel()
+	over091 := wire.Properties{CorrelationID: "c", Headers: wire.Table{}.Set("x-reply-to-topic", wire.String("a.b c"))}
+	over10 := wire.Properties{ReplyTo: "/exchanges/amq.topic/a.b%20c", Headers: wire.Table{}.Set("x-correlation-id", wire.Binary([]byte("c")))}
+	if !alike(over091.Append(nil), over10.Append(nil)) {
+		t.Error("they differ")
+	}
+}
+
 func TestLinksReachOnlyTheirQueues(t *testing.T) {
 	t.Parallel()
 	v := &survey{

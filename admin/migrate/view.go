@@ -50,6 +50,7 @@ func (v *view) complete(m *link.Message) {
 func alike(first, second []byte) bool {
 	plain := func(encoded []byte) ([]byte, wire.Table) {
 		p := propertiesOf(encoded)
+		unifyRequest(&p)
 		headers := slices.DeleteFunc(p.Headers, func(f wire.Field) bool { return ofOneReading(f.Name) })
 		p.Flags, p.Headers, p.DeliveryMode = 0, nil, max(p.DeliveryMode, 1) // AMQP 1.0 has no absent mode
 		return p.Append(nil), headers
@@ -57,6 +58,17 @@ func alike(first, second []byte) bool {
 	a, headersA := plain(first)
 	b, headersB := plain(second)
 	return slices.Equal(a, b) && sameValue(wire.TableValue(headersA), wire.TableValue(headersB))
+}
+
+// unifyRequest moves the fields of a request of MQTT 5, which the two protocols show in different
+// places, into headers.
+func unifyRequest(p *wire.Properties) {
+	if p.CorrelationID != "" {
+		p.Headers, p.CorrelationID = append(p.Headers, wire.Field{Name: "x-correlation-id", Value: wire.String(p.CorrelationID)}), ""
+	}
+	if kind, target, key := parseTarget(p.ReplyTo); kind == "exchanges" && target == "amq.topic" {
+		p.Headers, p.ReplyTo = append(p.Headers, wire.Field{Name: "x-reply-to-topic", Value: wire.String(key)}), ""
+	}
 }
 
 // ofOneReading reports whether RabbitMQ changes a header between two readings, or shows it over only one
