@@ -426,7 +426,7 @@ func (p *plan) reviewQueues() {
 	}
 	p.noteAll(notes, 5)
 	if native10(p.spec.Version) {
-		p.note("each queue is read over the protocol of its connected publishers or its first message; a message of the other protocol "+
+		p.note("each queue is read over the protocol of its connected publishers or its first messages; a message of the other protocol "+
 			"can go unnoticed, and then arrives without %s (AMQP 1.0), or without %s (0-9-1)", fieldsOf10, fieldsOf091)
 	}
 	if len(p.convert) > 0 || p.spec.Quorum == quorumAll {

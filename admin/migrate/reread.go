@@ -17,23 +17,21 @@ import (
 // and neither reveals that it has happened. The migration reads a queue once, over the protocol of its
 // publishers. A message is whole if it has a field that no conversion yields, and otherwise plain.
 //
-// Only a plain message can be in doubt: the first of a queue, whose publisher may have left, and each
-// in a queue that has both kinds. If that cannot harm it, it is requeued and read over the other
-// protocol. It then moves as one of the readings has shown it, so it never gets another's fields.
+// Only a plain message can be in doubt: a sample from the head of a queue, whose publishers may have
+// left, and each in a queue that has both kinds. If that cannot harm it, it is requeued and read over
+// the other protocol. It then moves as one of the readings has shown it, so it never gets another's fields.
 
 const (
 	// rereadPause lets messages gather between two rounds in a queue that has no backlog.
 	rereadPause = 20 * time.Millisecond
-	// The sample is one of the first maxCandidates messages, behind at most maxReturned that a quorum
-	// queue has taken back from consumers.
-	maxCandidates, maxReturned = 4, 1000
+	// The sample is taken from the first maxCandidates messages, behind at most maxReturned that a
+	// quorum queue has taken back from consumers.
+	sampleSize, maxCandidates, maxReturned = 16, 64, 1000
 	// A message with a TTL below briefTTL, in ms, is never requeued. With a longer one, a message that
 	// expires between its readings would also have expired had the transfer begun a moment later.
 	briefTTL = 60_000
 	// After maxMisses second readings in a row that have moved nothing, a message moves as it is.
 	maxMisses = 4
-	// probation is how many messages must be whole before a queue counts as being of one kind; see readsSingly.
-	probation = 16
 )
 
 // native10 reports whether a release of RabbitMQ stores messages of AMQP 1.0 as they are.
@@ -44,10 +42,9 @@ type kinds struct {
 	from10, from091 bool
 	needs091        bool // of the messages that RabbitMQ cannot convert, the last was from 0-9-1
 	plainSeen       bool // beside a sign of AMQP 1.0
-	sampled         bool
-	// The messages that have moved before the sample.
-	candidates, returned int
-	examined             int
+	unchecked       bool // a plain message has moved after one reading over 0-9-1
+	// These count messages: all, those of the sample, and those that reorders has kept out of it.
+	examined, sampled, returned int64
 }
 
 // note takes in a message, and reports whether it is whole.
@@ -63,7 +60,6 @@ func (k *kinds) note(m *link.Message, amqp10 bool) bool {
 	case !amqp10 && hasEncodedBody(m): // the only trace that a conversion to 0-9-1 leaves
 		k.from10 = true
 	}
-	k.sampled = k.sampled || whole
 	k.examined++
 	return whole
 }
@@ -92,8 +88,8 @@ type reading struct {
 	views []view // of the first reading, in the order of the queue
 	// kept are the messages behind the first view that need no second reading. They stay with the
 	// first source until those before them have moved.
-	kept             []link.Message
-	second, sampling bool
+	kept   []link.Message
+	second bool
 }
 
 // mayReread excludes an auto-delete queue that cannot be pinned: any consumer would doom one that has
@@ -151,22 +147,36 @@ func (t *transfer) reviewConsumers(ctx context.Context) {
 	}
 }
 
-// seeksSample reports whether one of the next messages should be read twice, to learn their protocol.
+// seeksSample reports whether the next plain messages should be read twice, to learn their protocol.
 func (t *transfer) seeksSample() bool {
-	return !t.sampled && t.candidates < maxCandidates && t.returned < maxReturned &&
-		t.mayReread(&t.began) && t.origin.affordsRereading(0) && !t.origin.brief()
+	early := t.unsampled() > 0 && t.examined-t.returned < maxCandidates && t.returned < maxReturned
+	return early && !t.from10 && t.mayReread(&t.began) && t.origin.affordsRereading(0) && !t.origin.brief()
+}
+
+// unsampled returns how many messages the sample lacks. It has fewer if they are large.
+func (t *transfer) unsampled() int64 {
+	return int64(link.Window(sampleSize, t.scales[there].heaviest)) - t.sampled
+}
+
+// sampleWindow returns the prefetch count while the transfer seeks its sample.
+func (t *transfer) sampleWindow() int64 {
+	if t.alone() && t.mayKeep() {
+		return t.unsampled()
+	}
+	return 1
 }
 
 // suitsAsSample reports whether a second reading harms neither m nor the applications' consumers. In
-// their presence it costs two returns, because it proves nothing about a plain message.
+// their presence the sample is one message of a backlog. That costs two returns, because the second
+// reading proves nothing about a plain message.
 func (t *transfer) suitsAsSample(m *link.Message) bool {
-	if t.reorders(m) || brief(m) {
+	switch {
+	case t.reorders(m), brief(m), t.window > 1 && !t.mayKeep():
 		return false
-	}
-	if t.alone() {
+	case t.alone():
 		return t.origin.affordsRereading(m.Failures)
 	}
-	return t.last.counts[there].ready > 0 && t.origin.affordsRereading(m.Failures+1)
+	return t.window == 1 && t.last.counts[there].ready > 0 && t.origin.affordsRereading(m.Failures+1)
 }
 
 func (q *queueInfo) brief() bool { return q.ttl && q.ttlMillis < briefTTL }
@@ -176,9 +186,9 @@ func brief(m *link.Message) bool {
 	return expires && ttl < briefTTL
 }
 
-// reorders reports whether a single requeued message may land behind others that were returned.
+// reorders reports whether a requeued message may land behind others that were returned.
 func (t *transfer) reorders(m *link.Message) bool {
-	return m.Redelivered && t.origin.kind == meta.TypeQuorum
+	return m.Redelivered && t.origin.kind == meta.TypeQuorum && !t.coversReturned
 }
 
 // harmless reports whether a message of a mixed queue may be read again.
@@ -197,8 +207,8 @@ func (t *transfer) readsSingly() bool {
 	if !t.mayReread(&t.began) {
 		return false
 	}
-	both := (t.plainSeen || t.examined < probation) && t.mixed() && t.alone() && !t.origin.brief()
-	return t.seeksSample() || t.misses > 1 || (both && !t.mayKeep())
+	both := (t.plainSeen || t.examined < sampleSize) && t.mixed() && t.alone() && !t.origin.brief()
+	return t.misses > 1 || (both && !t.mayKeep())
 }
 
 // sift returns the messages of a batch that move now. The others are requeued or kept.
@@ -214,6 +224,7 @@ func (t *transfer) sift(ctx context.Context, batch []link.Message) (ready []link
 			restore(&m)
 		}
 		whole := t.note(&m, t.amqp10)
+		t.reviewUnchecked()
 		if !whole && !reviewed {
 			reviewed = true
 			t.reviewConsumers(ctx)
@@ -236,25 +247,34 @@ func (t *transfer) sift(ctx context.Context, batch []link.Message) (ready []link
 	return ready
 }
 
+// reviewUnchecked names a loss when a message of AMQP 1.0 comes unannounced. Its publisher may have
+// sent earlier ones too.
+func (t *transfer) reviewUnchecked() {
+	if !t.from10 || !t.unchecked {
+		return
+	}
+	t.unchecked = false
+	if !t.look().publishers.amqp10 {
+		t.r.lose(lostFields(t.name, false))
+	}
+}
+
 // rereads reports whether a plain message of the first reading needs a second one, and may get it.
 // Otherwise it names what the message may lose.
 func (t *transfer) rereads(m *link.Message) bool {
 	t.plainSeen = t.plainSeen || t.expects10()
 	switch {
 	case t.mixed() && t.harmless(m) && t.misses < maxMisses && (t.window == 1 || t.mayKeep()):
-		t.sampled = true
 		return true
-	case t.window == 1 && t.seeksSample() && t.suitsAsSample(m):
-		t.sampled, t.sampling = true, true
+	case t.sampling && t.suitsAsSample(m):
 		return true
 	case t.provenMixed():
 		t.r.lose(lostFields(t.name, t.amqp10))
 	}
-	if !t.sampled && t.reorders(m) {
+	if t.reorders(m) {
 		t.returned++
-	} else if !t.sampled {
-		t.candidates++
 	}
+	t.unchecked = t.unchecked || !t.amqp10
 	return false
 }
 
@@ -264,9 +284,6 @@ func (t *transfer) takeSecond(ready []link.Message, m link.Message, whole bool) 
 	i := findView(t.views, &m, whole)
 	if !whole && !t.alone() {
 		i = -1
-	}
-	if t.sampling && whole && t.candidates+t.returned > 0 { // earlier ones were probably of its kind
-		t.r.lose(lostFields(t.name, !t.amqp10))
 	}
 	switch {
 	case i >= 0:
@@ -317,6 +334,10 @@ func (t *transfer) reread(ctx context.Context) error {
 		t.forgetReturns() // the end of the source counts those that it still has
 	}
 	t.reading = reading{}
+	t.sampled += n
+	if !t.alone() {
+		t.sampled = sampleSize
+	}
 	if t.held == 0 {
 		t.detach()
 	}

@@ -146,7 +146,10 @@ type transfer struct {
 	amqp10         bool     // the protocol of the source
 	received       int      // messages, in all readings
 
-	reading // see reread.go
+	reading       // see reread.go
+	sampling bool // the plain messages of this round are a sample
+	// coversReturned means that the sample is a full window, because a broken reading has returned one.
+	coversReturned bool
 	// pin is a consumer that takes nothing. It keeps an auto-delete queue between the readings.
 	pin link.Source
 	// unplaced are the messages in hand that cannot spare a failed delivery, and due is when
@@ -233,7 +236,10 @@ func (t *transfer) flow(stop, ctx context.Context) (err error) {
 		t.awaitSolitude(ctx)
 	}
 	t.amqp10 = t.from == there && !t.began.fetches() && t.begins10()
+	t.sampling = t.seeksSample()
+	t.coversReturned = t.sampling && t.look().wear.most > 0 && t.alone() && t.mayKeep() && t.origin.weighed > 0
 	t.window = t.wantedWindow()
+	t.coversReturned = t.coversReturned && t.window == t.stride()
 	if t.began.fetches() {
 		t.cancelled, t.window = true, t.prefetch
 		err = t.attachFetcher(ctx, t.origin, t.prefetch)
@@ -258,7 +264,7 @@ func (t *transfer) outdated() bool {
 	if t.began.fetches() || t.fixed() {
 		return false
 	}
-	return misfits(t.window, t.wantedWindow(), t.prefetch) || (t.from == there && t.amqp10 != t.prefers10())
+	return t.sampling != t.seeksSample() || misfits(t.window, t.wantedWindow(), t.prefetch) || (t.from == there && t.amqp10 != t.prefers10())
 }
 
 func (t *transfer) ackConfirmed() error {

@@ -70,6 +70,10 @@ func (t *transfer) wantedWindow() int64 {
 		return min(t.prefetch, t.width(&t.began))
 	case t.metered() && w.critical(t.origin.deliveryLimit), t.readsSingly():
 		return 1
+	case t.coversReturned:
+		return t.stride()
+	case t.seeksSample():
+		return min(t.prefetch, t.sampleWindow(), t.scales[there].safeWidth(t.surveyedOrigin(), t.r.spec.Prefetch))
 	}
 	return min(t.prefetch, t.scales[t.from].safeWidth(t.surveyedOrigin(), t.r.spec.Prefetch))
 }

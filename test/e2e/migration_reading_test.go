@@ -205,7 +205,7 @@ func (m *migration) pollingWorker(old *migrationClient) func() {
 // publishersOfEachProtocol has connected publishers whose messages must not be requeued, and a backlog
 // in which a second reading would leave its trace.
 func (m *migration) publishersOfEachProtocol(old *migrationClient) func() {
-	const backlog = 40
+	const backlog, sample = 200, 16
 	nested, ttl := amqp.Table{"nested": amqp.Table{"a": "b"}}, amqp.Table{"x-message-ttl": 59_000}
 	old.declare("brief10", ttl)
 	old.declare("brief091", ttl)
@@ -235,9 +235,9 @@ func (m *migration) publishersOfEachProtocol(old *migrationClient) func() {
 			}
 			m.old.API(m.t, "GET", "queues/%2F/counted", nil, &q)
 			redeliveries = q.Stats.Redeliver
-			return q.Stats.Ack >= backlog-1 // they leave out the sample, which has moved over AMQP 1.0
+			return q.Stats.Ack >= backlog-sample // they leave out what has moved over AMQP 1.0
 		})
-		if redeliveries > 1 {
+		if redeliveries > sample {
 			m.t.Errorf("%d messages were read twice", redeliveries)
 		}
 	}
