@@ -34,11 +34,13 @@ func (svc *trialService) GetTrial(context.Context, *adminv1.GetTrialRequest) (*a
 }
 
 func (svc *trialService) StopTrial(ctx context.Context, r *adminv1.StopTrialRequest) (*adminv1.StopTrialResponse, error) {
-	return &adminv1.StopTrialResponse{}, migrationError(svc.trials.Stop(ctx, r.GetForce()))
+	result, err := svc.trials.Stop(ctx, r.GetForce(), r.GetUrl())
+	return &adminv1.StopTrialResponse{Check: result}, migrationError(err)
 }
 
 func (svc *trialService) ClearTrial(ctx context.Context, _ *adminv1.ClearTrialRequest) (*adminv1.ClearTrialResponse, error) {
-	return &adminv1.ClearTrialResponse{}, migrationError(svc.trials.Clear(actor(ctx)))
+	result, err := svc.trials.Clear(actor(ctx))
+	return &adminv1.ClearTrialResponse{Check: result}, migrationError(err)
 }
 
 func (svc *trialService) TendTrial(ctx context.Context, _ *adminv1.TendTrialRequest) (*adminv1.TendTrialResponse, error) {

@@ -21,6 +21,22 @@ func (src Source) WithoutLogin() Source {
 	return src
 }
 
+// WithLoginOf returns a copy with the login of a URL, if that leads to the same RabbitMQ.
+func (src Source) WithLoginOf(ctx context.Context, url string) (Source, error) {
+	given, err := parseOptions(&adminv1.MigrationOptions{From: url})
+	if err != nil {
+		return Source{}, err
+	}
+	src.From, src.Login = given.From, given.Login
+	api := src.management()
+	defer api.close()
+	remote, err := api.survey(ctx)
+	if err != nil {
+		return Source{}, err
+	}
+	return src, src.checkCluster(remote)
+}
+
 // Dial connects to a vhost at any node of RabbitMQ.
 func (src *Source) Dial(ctx context.Context, s *Service, vhost string) (link.Conn, error) {
 	return (&pool{service: s, spec: &src.spec}).dial(ctx, lane{side: there, vhost: vhost})
@@ -62,6 +78,11 @@ func (a API) Get(ctx context.Context, path string, answer any) error {
 // Statistics is Get, but leaves answer alone if RabbitMQ keeps no statistics.
 func (a API) Statistics(ctx context.Context, path string, answer any) error {
 	return a.m.atAnyNode(func() error { return a.m.statistics(ctx, path, answer) })
+}
+
+// Delete removes a path below /api/.
+func (a API) Delete(ctx context.Context, path string) error {
+	return a.m.atAnyNode(func() error { return a.m.call(ctx, http.MethodDelete, path, nil, nil) })
 }
 
 // Update is a PUT that creates nothing: RabbitMQ refuses it with 412 if the object is gone.
@@ -118,6 +139,9 @@ func (i *Import) Users() (names []string) {
 	}
 	return names
 }
+
+// Check compares this cluster with what CarryOut has promised.
+func (i *Import) Check() *adminv1.Check { return i.plan.checkImport(i.service.broker.State()) }
 
 // CarryOut adds a user to RabbitMQ, imports the definitions with all links off, and returns the
 // source with that user's login. The user may exist after an error too.

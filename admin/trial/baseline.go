@@ -34,10 +34,10 @@ func newBaseline(topologies ...*migrate.Topology) (b baseline) {
 	return slices.Compact(b)
 }
 
-// withUsers adds those of a trial's imported users that are new here, as far as there is room.
-func (b baseline) withUsers(trial string, imported []string, before, after *meta.State) baseline {
-	for _, name := range imported {
-		if u := after.User(name); u != nil && before.User(name) == nil && len(b) < maxBaseline {
+// withUsers adds the users that a trial has added, as far as there is room.
+func (b baseline) withUsers(trial string, added []string, s *meta.State) baseline {
+	for _, name := range added {
+		if u := s.User(name); u != nil && len(b) < maxBaseline {
 			b = append(b, userID(trial, u))
 		}
 	}

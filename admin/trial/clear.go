@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/shell"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // vhostRules is all that an empty vhost has.
@@ -60,6 +62,13 @@ func (r *record) noteImported(s *meta.State) {
 	}
 }
 
+// noteAdded makes a baseline of the users that a start has added before it failed or was interrupted.
+func (r *record) noteAdded(s *meta.State) {
+	if base := baseline(nil).withUsers(r.Source.ID, r.Adding, s); len(base) > 0 {
+		r.baseline = base.encode()
+	}
+}
+
 // owns reports whether a vhost is the trial's, and not a later one of the same name.
 func (r *record) owns(v *meta.VHost) bool {
 	if v == nil || !slices.Contains(r.Source.VHosts, v.Name) {
@@ -69,11 +78,12 @@ func (r *record) owns(v *meta.VHost) bool {
 	return r.Imported == nil || (ok && imported.ID == v.ID)
 }
 
-// Clear deletes the trial's vhosts and users, and then its record. Copies can be anywhere in a vhost:
-// in queues, delayed exchanges, deduplication keys and undo. Clear can be repeated after any failure.
-func (s *Service) Clear(ctx context.Context) error {
+// Clear deletes the trial's vhosts and users, checks that, and only then deletes its record. Copies can
+// be anywhere in a vhost: in queues, delayed exchanges, deduplication keys and undo. Clear can be
+// repeated after any failure.
+func (s *Service) Clear(ctx context.Context) (*adminv1.Check, error) {
 	if recordIn(s.broker.State()).Phase == 0 {
-		return nil
+		return nil, nil
 	}
 	var decided record
 	err := s.change(ctx, func(r *record, state *meta.State) error {
@@ -93,17 +103,24 @@ func (s *Service) Clear(ctx context.Context) error {
 		return nil
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, vhost := range decided.Clearing {
 		if err := s.clearVHost(ctx, &decided, vhost); err != nil {
-			return fmt.Errorf("vhost '%s': %w", vhost, err)
+			return nil, fmt.Errorf("vhost '%s': %w", vhost, err)
 		}
 	}
-	if err := s.clearUsers(ctx, &decided); err != nil {
-		return err
+	doomed, _ := decided.addedUsers(ctx, s.broker.State())
+	for _, name := range doomed {
+		if err := s.broker.Admin().DeleteUser(ctx, name); err != nil && !errors.Is(err, meta.ErrNoUser) {
+			return nil, fmt.Errorf("user '%s': %w", name, err)
+		}
 	}
-	return s.change(ctx, func(r *record, _ *meta.State) error {
+	result := decided.checkCleared(ctx, s.broker.State())
+	if check.Err(result) != nil {
+		return result, nil
+	}
+	return result, s.change(ctx, func(r *record, _ *meta.State) error {
 		if r.Source.ID == decided.Source.ID {
 			*r = record{}
 		}
@@ -111,23 +128,23 @@ func (s *Service) Clear(ctx context.Context) error {
 	})
 }
 
-// clearUsers deletes the users that the trial has added, which would outlive their deletion at
-// RabbitMQ. It spares the caller, and those that were changed here or have access to another vhost.
-func (s *Service) clearUsers(ctx context.Context, r *record) error {
-	state := s.broker.State()
-	base, spared := decodeBaseline(state.Migration().Seen), map[string]bool{membership.ActorOf(ctx): true}
+// addedUsers returns the users that the trial has added, and that were not changed here. They would
+// outlive their deletion at RabbitMQ. The caller and those with access to a vhost are spared.
+func (r *record) addedUsers(ctx context.Context, state *meta.State) (doomed, spared []string) {
+	base, needed := decodeBaseline(state.Migration().Seen), map[string]bool{membership.ActorOf(ctx): true}
 	for p := range state.Permissions() {
-		spared[p.User] = true
+		needed[p.User] = true
 	}
 	for u := range state.Users() {
-		if spared[u.Name] || !base.has(userID(r.Source.ID, u)) {
-			continue
-		}
-		if err := s.broker.Admin().DeleteUser(ctx, u.Name); err != nil && !errors.Is(err, meta.ErrNoUser) {
-			return fmt.Errorf("user '%s': %w", u.Name, err)
+		switch {
+		case !base.has(userID(r.Source.ID, u)):
+		case needed[u.Name]:
+			spared = append(spared, u.Name)
+		default:
+			doomed = append(doomed, u.Name)
 		}
 	}
-	return nil
+	return doomed, spared
 }
 
 func (s *Service) clearVHost(ctx context.Context, r *record, name string) error {

@@ -4,7 +4,8 @@
 //
 // [Service.Start] imports the definitions with package migrate, and writes a record to the metadata
 // (record.go). The record makes the supervisor of package link run one job, and suspend all shovels
-// and federation links until [Service.Clear] has deleted the copies.
+// and federation links until [Service.Clear] has deleted the copies. result.go has the checks with
+// which the commands end.
 //
 // The job (run.go) reads RabbitMQ's firehose through one bounded queue for each vhost (tap.go), and
 // publishes each copy here (replay.go). A copy that reaches other queues is a suspect until the

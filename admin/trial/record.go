@@ -41,6 +41,9 @@ type record struct {
 	Imported map[string]meta.VHost // the chosen vhosts after the import; nil if that was interrupted
 	Clearing []string              // the vhosts that a Clear has decided to delete
 
+	// Adding has the users that the import adds, until the baseline has them for good.
+	Adding []string `json:",omitempty"`
+
 	baseline []byte // if set, change stores it as meta.Migration.Seen
 }
 

@@ -182,12 +182,20 @@ func (r *run) conclude(job context.Context) error {
 	return r.saveSwitches(job)
 }
 
-// windUp makes one attempt to leave RabbitMQ as it was. The user goes last, because the rest needs it.
+// windUp makes one attempt to leave RabbitMQ as it was, and checks that. The user goes last, because
+// the rest needs it.
 func (r *run) windUp(ctx context.Context) (done bool, _ error) {
 	before := recordIn(r.broker.State())
 	failure, hasUser := r.tracing.putBack(ctx), before.HasUser
 	if err := r.saveSwitches(ctx); err != nil {
 		return false, err
+	}
+	var unchecked error // no further attempt could log in
+	if failure == nil && r.source.Login.User != "" {
+		failure = sweepOrFail(ctx, r.source)
+		if migrate.Refused(failure, http.StatusUnauthorized) {
+			failure, unchecked = nil, failure
+		}
 	}
 	if hasUser && r.source.Login.User != "" && (failure == nil || before.Forced) {
 		err := r.source.Dismiss(ctx)
@@ -199,11 +207,12 @@ func (r *run) windUp(ctx context.Context) (done bool, _ error) {
 	done = failure == nil || before.Forced
 	return done, r.save(ctx, func(stored *record) {
 		stored.HasUser, stored.Error = hasUser, ""
-		if failure != nil {
-			stored.Error = failure.Error()
+		if err := cmp.Or(failure, unchecked); err != nil {
+			stored.Error = err.Error()
 		}
 		if done {
 			stored.Phase, stored.Source = ended, stored.Source.WithoutLogin()
+			stored.noteAdded(r.broker.State())
 		}
 	})
 }

@@ -54,9 +54,12 @@ func (s *Service) Kind() link.Kind {
 	}
 }
 
-// Stop makes the job end the trial. Repeating it is harmless.
-func (s *Service) Stop(ctx context.Context, force bool) error {
-	return s.change(ctx, func(r *record, _ *meta.State) error {
+// Stop makes the job end the trial. After the end, it returns the result of checkEnded.
+func (s *Service) Stop(ctx context.Context, force bool, from string) (*adminv1.Check, error) {
+	if r := recordIn(s.broker.State()); r.Phase == ended {
+		return s.checkEnded(ctx, r, from)
+	}
+	return nil, s.change(ctx, func(r *record, _ *meta.State) error {
 		if r.Phase == 0 {
 			return errors.New("there is no trial")
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/check"
 	"github.com/brokerd/brokerd/admin/migrate"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -55,6 +56,9 @@ func (s *Service) Start(ctx context.Context, request *adminv1.StartTrialRequest)
 		stored.Phase, stored.HasUser = preparing, true
 		stored.Started, stored.Until = time.Now(), time.Now().Add(importLimit)
 		stored.Before = rulesOf(state, r.Source.VHosts)
+		if s.broker.Adopted(upgrade.CarefulTrials) {
+			stored.Adding = slices.DeleteFunc(plan.Users(), func(name string) bool { return state.User(name) != nil })
+		}
 		return checkEmpty(state)
 	})
 	if err != nil {
@@ -64,7 +68,12 @@ func (s *Service) Start(ctx context.Context, request *adminv1.StartTrialRequest)
 		return nil, errors.Join(err, s.abandon(ctx, plan, err))
 	}
 	s.log.Info("starting a trial", "from", r.Source.From, "vhosts", r.Source.VHosts, "duration", length)
-	return &adminv1.StartTrialResponse{Effects: effects, Trial: Status(s.broker.State())}, nil
+	var result check.Report
+	result.Add(plan.Check())
+	if request.GetAwaitTracing() {
+		s.awaitTracing(ctx, r.Source.ID, &result)
+	}
+	return &adminv1.StartTrialResponse{Effects: effects, Trial: Status(s.broker.State()), Check: result.Proto()}, nil
 }
 
 // checkEmpty fails unless a trial can harm nothing here.
@@ -182,7 +191,6 @@ func (r *record) effects() (list []string) {
 
 // begin imports the definitions, and lets the job replay.
 func (s *Service) begin(ctx context.Context, plan *migrate.Import, length time.Duration) error {
-	before := s.broker.State()
 	src, err := plan.CarryOut(ctx)
 	if err != nil {
 		return err
@@ -195,14 +203,12 @@ func (s *Service) begin(ctx context.Context, plan *migrate.Import, length time.D
 	if len(base) > maxBaseline {
 		return fmt.Errorf("a trial follows at most %d queues, exchanges and bindings: choose fewer with --vhosts", maxBaseline)
 	}
-	if s.broker.Adopted(upgrade.CarefulTrials) {
-		base = base.withUsers(src.ID, plan.Users(), before, s.broker.State())
-	}
+	base = base.withUsers(src.ID, recordIn(s.broker.State()).Adding, s.broker.State())
 	return s.change(ctx, func(r *record, state *meta.State) error {
 		if r.Source.ID != src.ID || r.Phase != preparing {
 			return errSuperseded
 		}
-		r.Phase, r.Source, r.baseline = running, src, base.encode()
+		r.Phase, r.Source, r.baseline, r.Adding = running, src, base.encode(), nil
 		r.HasUser = src.Login.User == src.ID
 		r.Started, r.Until = time.Now(), time.Now().Add(length)
 		r.noteImported(state)
@@ -234,7 +240,8 @@ func (s *Service) abandon(ctx context.Context, plan *migrate.Import, cause error
 		}
 		r.Phase, r.HasUser = ended, failure != nil
 		r.noteImported(state)
-		if failure == nil && checkUnused(state) == nil {
+		r.noteAdded(state)
+		if failure == nil && len(r.baseline) == 0 && checkUnused(state) == nil {
 			*r = record{}
 		}
 		return nil

@@ -86,15 +86,9 @@ func (m *interruptions) round(name string) {
 
 // complete interrupts a command, and repeats it. A repetition may fail only because it asks for login.
 func (m *interruptions) complete(line, login string) {
-	verb, begin := strings.Fields(line)[0], time.Now()
+	verb := strings.Fields(line)[0]
 	line = "migrate " + line
-	if m.way == notAtAll {
-		m.script(line)
-		m.took[verb] = time.Since(begin)
-		return
-	}
-	m.interrupt(verb, line)
-	out, err := m.try(strings.Fields(line)...)
+	out, err := m.repeat(verb, line)
 	if err != nil && login != "" && strings.Contains(out, "no longer has a login there") {
 		m.t.Logf("the repetition of %s needs the login", verb)
 		out, err = m.try(strings.Fields(line + login)...)
@@ -104,6 +98,18 @@ func (m *interruptions) complete(line, login string) {
 	}
 }
 
+// repeat returns the outcome of a command that follows an interrupted one.
+func (m *interruptions) repeat(verb, line string) (string, error) {
+	if m.way == notAtAll {
+		begin := time.Now()
+		out := m.run(strings.Fields(line)...)
+		m.took[verb] = time.Since(begin)
+		return out, nil
+	}
+	m.interrupt(verb, line)
+	return m.try(strings.Fields(line)...)
+}
+
 // interrupt waits for a random part of the command's time. Most of that is spent waiting, so it may
 // instead aim at the steps that follow the end.
 func (m *interruptions) interrupt(verb, line string) {
@@ -111,7 +117,7 @@ func (m *interruptions) interrupt(verb, line string) {
 	ends := func() int { return strings.Count(node.log(0), "the migration has ended") }
 	before, cmd := ends(), m.command(m.t.Context(), strings.Fields(line)...)
 	testmust.Succeed(m.t, cmd.Start())
-	share, afterEnd := m.random.Float64(), m.random.IntN(3) == 0 && verb != "start"
+	share, afterEnd := m.random.Float64(), m.random.IntN(3) == 0 && verb != "start" && !strings.Contains(line, " trial ")
 	span := m.took[verb]
 	if verb == "start" { // its last part only waits for the job
 		span /= 2

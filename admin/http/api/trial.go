@@ -3,8 +3,11 @@ package api
 import (
 	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/brokerd/brokerd/admin/check"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -52,7 +55,7 @@ func startTrial(c *call) (any, error) {
 		return nil, f.err
 	}
 	r, err := c.trials().StartTrial(c.ctx(), request)
-	return obj("effects", r.GetEffects(), "trial", showTrial(r.GetTrial())), err
+	return obj("effects", r.GetEffects(), "trial", showTrial(r.GetTrial()), "check", showCheck(r.GetCheck())), err
 }
 
 func stopTrial(c *call) (any, error) {
@@ -68,8 +71,12 @@ func stopTrial(c *call) (any, error) {
 }
 
 func clearTrial(c *call) (any, error) {
-	if _, err := c.trials().ClearTrial(c.ctx(), &adminv1.ClearTrialRequest{}); err != nil {
+	r, err := c.trials().ClearTrial(c.ctx(), &adminv1.ClearTrialRequest{})
+	if err != nil {
 		return nil, err
+	}
+	if err := check.Err(r.GetCheck()); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return getTrial(c)
 }

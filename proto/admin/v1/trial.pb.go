@@ -597,6 +597,8 @@ type StartTrialRequest struct {
 	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Virtual hosts to trace even with clients of AMQP 1.0, which can then fail and lose messages.
 	IncludeAmqp10 []string `protobuf:"bytes,5,rep,name=include_amqp10,json=includeAmqp10,proto3" json:"include_amqp10,omitempty"`
+	// Wait up to a minute until RabbitMQ traces, and make that a part of the check.
+	AwaitTracing  bool `protobuf:"varint,6,opt,name=await_tracing,json=awaitTracing,proto3" json:"await_tracing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -666,13 +668,22 @@ func (x *StartTrialRequest) GetIncludeAmqp10() []string {
 	return nil
 }
 
+func (x *StartTrialRequest) GetAwaitTracing() bool {
+	if x != nil {
+		return x.AwaitTracing
+	}
+	return false
+}
+
 // StartTrialResponse reports a start.
 type StartTrialResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What the trial does to RabbitMQ and to this cluster.
 	Effects []string `protobuf:"bytes,1,rep,name=effects,proto3" json:"effects,omitempty"`
 	// The trial.
-	Trial         *Trial `protobuf:"bytes,2,opt,name=trial,proto3" json:"trial,omitempty"`
+	Trial *Trial `protobuf:"bytes,2,opt,name=trial,proto3" json:"trial,omitempty"`
+	// How the result differs from what the start has promised.
+	Check         *Check `protobuf:"bytes,3,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -717,6 +728,13 @@ func (x *StartTrialResponse) GetEffects() []string {
 func (x *StartTrialResponse) GetTrial() *Trial {
 	if x != nil {
 		return x.Trial
+	}
+	return nil
+}
+
+func (x *StartTrialResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
 	}
 	return nil
 }
@@ -808,7 +826,9 @@ func (x *GetTrialResponse) GetTrial() *Trial {
 type StopTrialRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Try only once more to put RabbitMQ back, as when it is gone.
-	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	// RabbitMQ's management listener with an administrator's login. After the end, it is used to check again and do the rest.
+	Url           string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -850,9 +870,18 @@ func (x *StopTrialRequest) GetForce() bool {
 	return false
 }
 
-// StopTrialResponse is empty.
+func (x *StopTrialRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+// StopTrialResponse reports a stop.
 type StopTrialResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set if the trial had already ended. Otherwise it checks RabbitMQ before it ends.
+	Check         *Check `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -885,6 +914,13 @@ func (x *StopTrialResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StopTrialResponse.ProtoReflect.Descriptor instead.
 func (*StopTrialResponse) Descriptor() ([]byte, []int) {
 	return file_proto_admin_v1_trial_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *StopTrialResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
 }
 
 // ClearTrialRequest removes the trial.
@@ -924,9 +960,11 @@ func (*ClearTrialRequest) Descriptor() ([]byte, []int) {
 	return file_proto_admin_v1_trial_proto_rawDescGZIP(), []int{10}
 }
 
-// ClearTrialResponse is empty.
+// ClearTrialResponse reports a clear.
 type ClearTrialResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is left or missing. After a failure the trial stays, so that a repetition does the rest.
+	Check         *Check `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -959,6 +997,13 @@ func (x *ClearTrialResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ClearTrialResponse.ProtoReflect.Descriptor instead.
 func (*ClearTrialResponse) Descriptor() ([]byte, []int) {
 	return file_proto_admin_v1_trial_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ClearTrialResponse) GetCheck() *Check {
+	if x != nil {
+		return x.Check
+	}
+	return nil
 }
 
 // TendTrialRequest is about the node that gets it.
@@ -1175,7 +1220,7 @@ var File_proto_admin_v1_trial_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_trial_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/trial.proto\x12\x10brokerd.admin.v1\x1a\x1eproto/admin/v1/migration.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb4\x06\n" +
+	"\x1aproto/admin/v1/trial.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/check.proto\x1a\x1eproto/admin/v1/migration.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb4\x06\n" +
 	"\x05Trial\x122\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x1c.brokerd.admin.v1.TrialPhaseR\x05phase\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x18\n" +
@@ -1223,24 +1268,29 @@ const file_proto_admin_v1_trial_proto_rawDesc = "" +
 	"\tcpu_cores\x18\x02 \x01(\x01R\bcpuCores\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
-	"disk_bytes\x18\x04 \x01(\x04R\tdiskBytes\"\xde\x01\n" +
+	"disk_bytes\x18\x04 \x01(\x04R\tdiskBytes\"\x83\x02\n" +
 	"\x11StartTrialRequest\x12@\n" +
 	"\tmigration\x18\x01 \x01(\v2\".brokerd.admin.v1.MigrationOptionsR\tmigration\x125\n" +
 	"\bduration\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bduration\x12\x10\n" +
 	"\x03url\x18\x03 \x03(\tR\x03url\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12%\n" +
-	"\x0einclude_amqp10\x18\x05 \x03(\tR\rincludeAmqp10\"]\n" +
+	"\x0einclude_amqp10\x18\x05 \x03(\tR\rincludeAmqp10\x12#\n" +
+	"\rawait_tracing\x18\x06 \x01(\bR\fawaitTracing\"\x8c\x01\n" +
 	"\x12StartTrialResponse\x12\x18\n" +
 	"\aeffects\x18\x01 \x03(\tR\aeffects\x12-\n" +
-	"\x05trial\x18\x02 \x01(\v2\x17.brokerd.admin.v1.TrialR\x05trial\"\x11\n" +
+	"\x05trial\x18\x02 \x01(\v2\x17.brokerd.admin.v1.TrialR\x05trial\x12-\n" +
+	"\x05check\x18\x03 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\x11\n" +
 	"\x0fGetTrialRequest\"A\n" +
 	"\x10GetTrialResponse\x12-\n" +
-	"\x05trial\x18\x01 \x01(\v2\x17.brokerd.admin.v1.TrialR\x05trial\"(\n" +
+	"\x05trial\x18\x01 \x01(\v2\x17.brokerd.admin.v1.TrialR\x05trial\":\n" +
 	"\x10StopTrialRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"\x13\n" +
-	"\x11StopTrialResponse\"\x13\n" +
-	"\x11ClearTrialRequest\"\x14\n" +
-	"\x12ClearTrialResponse\"\x12\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\"B\n" +
+	"\x11StopTrialResponse\x12-\n" +
+	"\x05check\x18\x01 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\x13\n" +
+	"\x11ClearTrialRequest\"C\n" +
+	"\x12ClearTrialResponse\x12-\n" +
+	"\x05check\x18\x01 \x01(\v2\x17.brokerd.admin.v1.CheckR\x05check\"\x12\n" +
 	"\x10TendTrialRequest\"\xb0\x02\n" +
 	"\x11TendTrialResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12+\n" +
@@ -1306,6 +1356,7 @@ var file_proto_admin_v1_trial_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
 	(*MigrationOptions)(nil),      // 17: brokerd.admin.v1.MigrationOptions
 	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
+	(*Check)(nil),                 // 19: brokerd.admin.v1.Check
 }
 var file_proto_admin_v1_trial_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Trial.phase:type_name -> brokerd.admin.v1.TrialPhase
@@ -1317,25 +1368,28 @@ var file_proto_admin_v1_trial_proto_depIdxs = []int32{
 	17, // 6: brokerd.admin.v1.StartTrialRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
 	18, // 7: brokerd.admin.v1.StartTrialRequest.duration:type_name -> google.protobuf.Duration
 	1,  // 8: brokerd.admin.v1.StartTrialResponse.trial:type_name -> brokerd.admin.v1.Trial
-	1,  // 9: brokerd.admin.v1.GetTrialResponse.trial:type_name -> brokerd.admin.v1.Trial
-	18, // 10: brokerd.admin.v1.TendTrialResponse.cpu:type_name -> google.protobuf.Duration
-	18, // 11: brokerd.admin.v1.TendTrialResponse.uptime:type_name -> google.protobuf.Duration
-	15, // 12: brokerd.admin.v1.TendTrialResponse.refusals:type_name -> brokerd.admin.v1.TrialRefusals
-	5,  // 13: brokerd.admin.v1.TrialService.StartTrial:input_type -> brokerd.admin.v1.StartTrialRequest
-	7,  // 14: brokerd.admin.v1.TrialService.GetTrial:input_type -> brokerd.admin.v1.GetTrialRequest
-	9,  // 15: brokerd.admin.v1.TrialService.StopTrial:input_type -> brokerd.admin.v1.StopTrialRequest
-	11, // 16: brokerd.admin.v1.TrialService.ClearTrial:input_type -> brokerd.admin.v1.ClearTrialRequest
-	13, // 17: brokerd.admin.v1.TrialService.TendTrial:input_type -> brokerd.admin.v1.TendTrialRequest
-	6,  // 18: brokerd.admin.v1.TrialService.StartTrial:output_type -> brokerd.admin.v1.StartTrialResponse
-	8,  // 19: brokerd.admin.v1.TrialService.GetTrial:output_type -> brokerd.admin.v1.GetTrialResponse
-	10, // 20: brokerd.admin.v1.TrialService.StopTrial:output_type -> brokerd.admin.v1.StopTrialResponse
-	12, // 21: brokerd.admin.v1.TrialService.ClearTrial:output_type -> brokerd.admin.v1.ClearTrialResponse
-	14, // 22: brokerd.admin.v1.TrialService.TendTrial:output_type -> brokerd.admin.v1.TendTrialResponse
-	18, // [18:23] is the sub-list for method output_type
-	13, // [13:18] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	19, // 9: brokerd.admin.v1.StartTrialResponse.check:type_name -> brokerd.admin.v1.Check
+	1,  // 10: brokerd.admin.v1.GetTrialResponse.trial:type_name -> brokerd.admin.v1.Trial
+	19, // 11: brokerd.admin.v1.StopTrialResponse.check:type_name -> brokerd.admin.v1.Check
+	19, // 12: brokerd.admin.v1.ClearTrialResponse.check:type_name -> brokerd.admin.v1.Check
+	18, // 13: brokerd.admin.v1.TendTrialResponse.cpu:type_name -> google.protobuf.Duration
+	18, // 14: brokerd.admin.v1.TendTrialResponse.uptime:type_name -> google.protobuf.Duration
+	15, // 15: brokerd.admin.v1.TendTrialResponse.refusals:type_name -> brokerd.admin.v1.TrialRefusals
+	5,  // 16: brokerd.admin.v1.TrialService.StartTrial:input_type -> brokerd.admin.v1.StartTrialRequest
+	7,  // 17: brokerd.admin.v1.TrialService.GetTrial:input_type -> brokerd.admin.v1.GetTrialRequest
+	9,  // 18: brokerd.admin.v1.TrialService.StopTrial:input_type -> brokerd.admin.v1.StopTrialRequest
+	11, // 19: brokerd.admin.v1.TrialService.ClearTrial:input_type -> brokerd.admin.v1.ClearTrialRequest
+	13, // 20: brokerd.admin.v1.TrialService.TendTrial:input_type -> brokerd.admin.v1.TendTrialRequest
+	6,  // 21: brokerd.admin.v1.TrialService.StartTrial:output_type -> brokerd.admin.v1.StartTrialResponse
+	8,  // 22: brokerd.admin.v1.TrialService.GetTrial:output_type -> brokerd.admin.v1.GetTrialResponse
+	10, // 23: brokerd.admin.v1.TrialService.StopTrial:output_type -> brokerd.admin.v1.StopTrialResponse
+	12, // 24: brokerd.admin.v1.TrialService.ClearTrial:output_type -> brokerd.admin.v1.ClearTrialResponse
+	14, // 25: brokerd.admin.v1.TrialService.TendTrial:output_type -> brokerd.admin.v1.TendTrialResponse
+	21, // [21:26] is the sub-list for method output_type
+	16, // [16:21] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_trial_proto_init() }
@@ -1343,6 +1397,7 @@ func file_proto_admin_v1_trial_proto_init() {
 	if File_proto_admin_v1_trial_proto != nil {
 		return
 	}
+	file_proto_admin_v1_check_proto_init()
 	file_proto_admin_v1_migration_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

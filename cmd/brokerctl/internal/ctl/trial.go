@@ -78,7 +78,7 @@ func runTrial(c *Call) error {
 	// From here on Ctrl-C must not cut a call short: a trial could run that nobody stops.
 	interrupted := c.Ctx.Done()
 	c.Ctx = context.WithoutCancel(c.Ctx)
-	request.DryRun = false
+	request.DryRun, request.AwaitTracing = false, c.Bool("detach")
 	stop := c.working("importing the definitions")
 	started, err := c.trials().StartTrial(c.Long(), request)
 	stop()
@@ -86,7 +86,10 @@ func runTrial(c *Call) error {
 		return err
 	}
 	if c.Bool("detach") && !tasks.Closed(interrupted) {
-		return c.showTrial(c.Out, started.GetTrial())
+		if err := c.showTrial(c.Out, started.GetTrial()); err != nil {
+			return err
+		}
+		return c.checked(started.GetCheck())
 	}
 	t, err := c.awaitVerdict(started.GetTrial(), c.duration("for"), interrupted)
 	switch {
@@ -97,7 +100,7 @@ func runTrial(c *Call) error {
 	case t.GetStopped() != "" && !tasks.Closed(interrupted):
 		return client.Problemf(client.ExitTemporary, "the trial has ended early: %s", t.GetStopped())
 	}
-	return nil
+	return c.checked(started.GetCheck())
 }
 
 // awaitVerdict follows a trial that has some time left, also while its node is away, and prints the
@@ -133,7 +136,8 @@ func (c *Call) awaitVerdict(t *adminv1.Trial, left time.Duration, interrupted <-
 			shell.Offer(c.ClusterID(), "migrate trial stop"))
 	}
 	if len(trialLeftovers(t)) > 0 && !c.Bool("force") {
-		return nil, client.Problemf(client.ExitTemporary, "run at RabbitMQ: %s", strings.Join(trialLeftovers(t), "; "))
+		return nil, client.Problemf(client.ExitTemporary, "run at RabbitMQ: %s; trial stop with --from and an administrator's login does that too",
+			strings.Join(trialLeftovers(t), "; "))
 	}
 	return t, nil
 }
@@ -157,17 +161,36 @@ var trialStop = Verb{
 	Example: "brokerctl migrate trial stop",
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("force", false, "give up on nodes of RabbitMQ that do not answer, and print what to run there")
+		fs.String("from", "", "after the end, check RabbitMQ again and do the rest with this login, http://USER@HOST:15672")
+		passwordFileFlag(fs, "from")
 	},
-	Run: func(c *Call) error {
-		if _, err := c.trials().StopTrial(c.Ctx, &adminv1.StopTrialRequest{Force: c.Bool("force")}); err != nil {
+	Run: stopTrial,
+}
+
+func stopTrial(c *Call) (err error) {
+	request := &adminv1.StopTrialRequest{Force: c.Bool("force")}
+	if c.Text("from") != "" {
+		if request.Url, err = c.rabbitURL("from"); err != nil {
 			return err
 		}
-		t, err := c.trial()
-		if err == nil {
-			_, err = c.awaitVerdict(t, 0, nil)
-		}
+	}
+	r, err := c.trials().StopTrial(c.Long(), request)
+	if err != nil {
 		return err
-	},
+	}
+	t, err := c.trial()
+	if err != nil {
+		return err
+	}
+	if request.Url != "" {
+		if err := c.checked(r.GetCheck()); err != nil {
+			return err
+		}
+	}
+	if _, err := c.awaitVerdict(t, 0, nil); err != nil || request.Url != "" || request.Force {
+		return err
+	}
+	return c.checked(r.GetCheck())
 }
 
 var trialClear = Verb{
@@ -190,7 +213,11 @@ var trialClear = Verb{
 		if err := c.confirm("Delete all queues and messages of the vhosts '%s' at %s", strings.Join(t.GetVhosts(), "', '"), c.Target); err != nil {
 			return err
 		}
-		if _, err := c.trials().ClearTrial(c.Long(), &adminv1.ClearTrialRequest{}); err != nil {
+		r, err := c.trials().ClearTrial(c.Long(), &adminv1.ClearTrialRequest{})
+		if err != nil {
+			return err
+		}
+		if err := c.checked(r.GetCheck()); err != nil {
 			return err
 		}
 		for _, command := range trialLeftovers(t) {
