@@ -61,6 +61,7 @@ func fillJobs(t *testing.T, q *quorum, args amqp.Table, bad, n int) (good []stri
 func TestCrashingJobCostsOnlyItself(t *testing.T) {
 	for name, args := range map[string]amqp.Table{
 		"plain":         {},
+		"dead letters":  {"x-dead-letter-exchange": "amq.fanout"},
 		"single active": {"x-single-active-consumer": true},
 		"priorities":    {"x-max-priority": 1},
 		"groups":        {"x-group-by": "header:customer", "x-group-max-in-flight": 2},
@@ -79,10 +80,14 @@ func TestCrashingJobCostsOnlyItself(t *testing.T) {
 					}
 					return evidence
 				}
+				fate := "discards"
+				if args["x-dead-letter-exchange"] != nil {
+					fate = "dead-letters"
+				}
 				var done []string
 				for crashes := 0; ; crashes++ {
 					if crashes == 15 || crashes == 20 {
-						want := fmt.Sprintf(`message_id "bad" has failed %d times`, crashes)
+						want := fmt.Sprintf(`message_id "bad" has failed %d times and is now delivered alone; the queue %s it`, crashes, fate)
 						if got := named(); len(got) != 1 || !strings.Contains(got[0], want) {
 							t.Errorf("doctor found %q, want %s", got, want)
 						}

@@ -42,12 +42,18 @@ func nameOf(m *queue.Peeked) string {
 }
 
 func (d *diagnosis) crashLoop(q *meta.Queue, m cluster.CrashingMessage) {
+	fate := "discards"
+	remedy := fmt.Sprintf("to keep it, pause the queue, move the message to another queue (%s), and resume", shell.Help("messages move"))
+	if x := d.Broker.SettingsOf(q).DeadLetterExchange; x != nil {
+		fate = "dead-letters"
+		remedy = fmt.Sprintf("find out why it ends its consumers; it is kept if the dead-letter exchange '%s' routes it to a queue", *x)
+	}
 	d.found(warning, &adminv1.Finding{
 		Vhost: q.VHost, Object: q.Name,
 		Finding: fmt.Sprintf("a message of queue '%s' loops: the consumers that get it are lost before they settle it", q.Name),
-		Evidence: fmt.Sprintf("%s has failed %d times and is now delivered alone; the queue discards it at failure %d",
-			nameOf(m.Peeked), m.Failures, m.Limit+1),
-		Remedy: fmt.Sprintf("to keep it, pause the queue, move the message to another queue (%s), and resume", shell.Help("messages move")),
+		Evidence: fmt.Sprintf("%s has failed %d times and is now delivered alone; the queue %s it at failure %d",
+			nameOf(m.Peeked), m.Failures, fate, m.Limit+1),
+		Remedy: remedy,
 	})
 }
 
