@@ -340,9 +340,14 @@ func (c *Call) awaitEnd(abort bool) error {
 		}
 		if time.Since(progressed) > limit || !tasks.Sleep(ctx, endPause) {
 			bar.clear()
+			goesOn := client.Problemf(client.ExitTemporary,
+				"the migration has NOT ended; the cluster keeps trying, and %s waits again", c.Cmd.CommandPath())
+			if err := c.Ctx.Err(); err != nil { // nothing says that it is stuck
+				c.Warn("%v", goesOn)
+				return err
+			}
 			c.WarnAll(reasons)
-			return cmp.Or(c.Ctx.Err(), error(client.Problemf(client.ExitTemporary,
-				"the migration has NOT ended; the cluster keeps trying, and %s waits again", c.Cmd.CommandPath())))
+			return goesOn
 		}
 	}
 }

@@ -176,7 +176,9 @@ func runUndoRestore(c *Call) error {
 	}
 	if r.DryRun {
 		text = "would restore " + text
-	} else if text = "restored " + text; err != nil && (last.GetRestored() > 0 || last.GetDeclared()) {
+	} else if text = "restored " + text; err != nil && ctx.Err() != nil { // the node counts only after each batch
+		c.Warn("%s, and perhaps more, before the interruption; the same command restores the rest", text)
+	} else if err != nil && (last.GetRestored() > 0 || last.GetDeclared()) {
 		c.Warn("%s before the failure", text)
 	}
 	if err != nil {
