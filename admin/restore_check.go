@@ -53,7 +53,7 @@ func (svc *backupService) CheckRestore(ctx context.Context, r *adminv1.CheckRest
 		return nil, toStatus(err)
 	}
 	var report check.Report
-	svc.checkDefinitions(ctx, &report, r.GetVhost(), r.GetDefinitions())
+	svc.checkDefinitions(ctx, &report, r.GetVhost(), r.GetDefinitions(), r.GetQueues()...)
 	var refill atomic.Bool
 	var asking errgroup.Group
 	asking.SetLimit(checkedQueues)
@@ -76,8 +76,9 @@ func (svc *backupService) CheckRestore(ctx context.Context, r *adminv1.CheckRest
 	return &adminv1.CheckRestoreResponse{Check: report.Proto(), Refill: refill.Load(), Finished: finished}, nil
 }
 
-// checkDefinitions compares the cluster with the definitions of a backup, if there are any.
-func (svc *backupService) checkDefinitions(ctx context.Context, report *check.Report, vhost string, file []byte) {
+// checkDefinitions compares the cluster with the definitions of a backup, if there are any. It leaves
+// it to checkQueue to miss one of the checked queues.
+func (svc *backupService) checkDefinitions(ctx context.Context, report *check.Report, vhost string, file []byte, checked ...*adminv1.RestoredQueue) {
 	if len(file) == 0 {
 		return
 	}
@@ -89,7 +90,10 @@ func (svc *backupService) checkDefinitions(ctx context.Context, report *check.Re
 	if err != nil {
 		report.Unchecked("the definitions", err)
 	}
-	report.Definitions(plan)
+	report.Definitions(slices.DeleteFunc(plan, func(s definitions.Step) bool {
+		return s.Action == definitions.Create && s.Kind == definitions.Queues &&
+			slices.ContainsFunc(checked, func(q *adminv1.RestoredQueue) bool { return q.GetVhost() == s.VHost && q.GetName() == s.Name })
+	}))
 }
 
 // checkQueue compares a queue with what was restored into it.

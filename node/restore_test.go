@@ -104,7 +104,7 @@ func TestRestoreAgain(t *testing.T) {
 			t.Errorf("the stream has %d messages, want 2", n)
 		}
 		if _, err := b.Restore(t.Context(), c.Nodes[0].Admin(), backup.RestoreOptions{}); !errors.Is(err, check.ErrFailed) ||
-			!strings.Contains(err.Error(), "brief") || strings.Contains(err.Error(), "work") {
+			strings.Count(err.Error(), "brief") != 1 || strings.Contains(err.Error(), "work") {
 			t.Errorf("a finished restore is repeated: got %v, want only the queue that has expired", err)
 		}
 		ch.holdsExactly(t, "work")
