@@ -41,6 +41,7 @@ func (n *Node) openStore(o store.Options) (*store.Store, error) {
 	if !errors.Is(err, store.ErrBeyondRepair) || !membership.HasPeers(rosterFile(n.dir.Path())) {
 		return s, err
 	}
+	dropBallast(o.Dir)
 	aside := o.Dir + ".damaged"
 	if failed := os.Rename(o.Dir, aside); failed != nil { // an earlier one is never deleted
 		return nil, errors.Join(err, failed)

@@ -76,6 +76,9 @@ func wantsRoom(err error) bool {
 func (n *Node) notReady() string {
 	switch n.phase.Load() {
 	case phaseStarting:
+		if step := n.step.Load(); step != nil && step.doing == stepRoom {
+			return "the node is starting: " + stepRoom
+		}
 		return "the node is starting"
 	case phaseStopping:
 		return "the node is stopping"

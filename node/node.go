@@ -184,6 +184,9 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	n.memory = queue.NewMemory(messageMemory(cfg), cfg.Queue.ResidentBytes)
 	n.input = budget.New(cfg.Memory.Limit, budget.Patience)
 	n.volume = n.volumeOf(messagesDir(n.dir.Path()))
+	if err := n.awaitRoom(ctx); err != nil {
+		return nil, err
+	}
 	pprof.SetGoroutineLabels(storeLabels)
 	n.store, err = n.openStore(store.Options{
 		Replicated:     groups.Replicated,

@@ -182,6 +182,7 @@ func moveFormer(d *datadir.Dir, former string, log *slog.Logger) error {
 		if err := errors.Join(d.Twin(former), durable.Replace(unservedMark(dir), nil, 0o640)); err != nil {
 			return err
 		}
+		dropBallast(messagesDir(dir))
 		for _, path := range []func(string) string{messagesDir, replicasDir, metadataDir} {
 			if err := os.Rename(path(dir), path(former)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err

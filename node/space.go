@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-	"errors"
 	"math/bits"
 	"time"
 
@@ -21,10 +20,6 @@ const (
 	fillRate = 1 << 20
 	// unboundedRoom is more bytes than publishers can have in flight.
 	unboundedRoom = 1 << 40
-	// ballastPatience is how long the disk must be full before the node thinks of releasing its ballast.
-	ballastPatience = time.Second
-	// probeTime is how long the other program gets to show that it is still writing.
-	probeTime = time.Second
 )
 
 // volumeOf returns the size of the file system that has, or will have, a folder of the data directory.
@@ -114,55 +109,5 @@ func (n *Node) watchSpace() {
 		if !tasks.SleepUnless(n.stopWatch, min(pause, clock.UntilTick(time.Second))) {
 			return
 		}
-	}
-}
-
-// keepBallast holds the node's ballast while the disk has room, and releases it when another program
-// has taken the room for acknowledgements, purges and deletions, and has stopped. Taking it never raises
-// the disk alarm.
-func (n *Node) keepBallast() {
-	if m := n.cfg.Machine; m.Simulator != nil || m.Disposable {
-		return
-	}
-	b := volume.Ballast{Dir: messagesDir(n.dir.Path())}
-	defer b.Close()
-	tick := clock.NewTicker(time.Second)
-	defer tick.Stop()
-	var probeAt time.Time
-	for hadRoom := time.Now(); tasks.Await(tick.C(), n.stopWatch); {
-		free, floor := n.store.FreeBytes(), n.floor()
-		if free >= floor*3/4 { // messages stop at the floor
-			hadRoom, probeAt = time.Now(), time.Time{}
-		}
-		if b.Size() > 0 && time.Since(hadRoom) > ballastPatience && time.Now().After(probeAt) {
-			n.releaseBallast(&b, probeAt.IsZero())
-			probeAt = time.Now().Add(time.Since(hadRoom) / 4) // so that the probes of a month take half
-		}
-		if !n.broker.Adopted(upgrade.DiskBallast) {
-			continue
-		}
-		size := n.volume.Ballast(n.hasJournal())
-		keep := min(max(n.diskLimit(), floor), floor+maxMoveMargin)
-		if b.Size() >= size || short(true, free-(size-b.Size())-keep, keep) {
-			continue
-		}
-		if err := b.Grow(size); errors.Is(err, errors.ErrUnsupported) { // after other errors it tries again
-			return
-		}
-	}
-}
-
-// releaseBallast releases b, unless another program would take the space. first is set for the first
-// attempt since the disk is full.
-func (n *Node) releaseBallast(b *volume.Ballast, first bool) {
-	if !b.Probe(func() { tasks.SleepUnless(n.stopWatch, probeTime) }) {
-		if first {
-			n.log.Warn("another program takes all free disk space, so the node keeps its ballast until that stops", "ballast", b.Size())
-		}
-		return
-	}
-	n.log.Warn("the disk is full, so the node releases the space that it has kept for emptying its queues", "released", b.Size())
-	if err := b.Release(); err != nil {
-		n.log.Warn("the released space may return late", "error", err)
 	}
 }

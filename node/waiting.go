@@ -27,6 +27,7 @@ type startStep struct {
 
 // What a starting node says that it does.
 const (
+	stepRoom        = "the disk is full, and it waits until the program that fills it has stopped, or space is freed"
 	stepStore       = "it opens its message store"
 	stepCluster     = "it loads its metadata and its queues"
 	stepDefinitions = "it sets up its logins, definitions and listeners"

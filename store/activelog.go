@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/store/volume"
 )
 
 // activeLog follows the log file that Badger appends to, allocates disk space ahead of its end
@@ -130,7 +131,7 @@ func (l *activeLog) reserve(n int64) error {
 	}
 	if err := allocate(l.file, max(l.reserved, l.end/maxFolio*maxFolio), to); err != nil {
 		// A full XFS also refuses the start of a new log, which is allocated already.
-		if info, statErr := l.file.Stat(); statErr != nil || to > maxFolio || allocated(info) < to {
+		if info, statErr := l.file.Stat(); statErr != nil || to > maxFolio || volume.Allocated(info) < to {
 			return err
 		}
 	}

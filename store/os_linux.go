@@ -3,20 +3,10 @@ package store
 import (
 	"errors"
 	"os"
-	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
-
-// allocated returns the bytes that a file takes on disk; Badger's newest files are sparse and much
-// longer.
-func allocated(fi os.FileInfo) int64 {
-	if st, ok := fi.Sys().(*syscall.Stat_t); ok {
-		return st.Blocks * 512
-	}
-	return fi.Size()
-}
 
 // mapFile maps a file for reading. It leaves out most of a hole at the end, which is most of Badger's
 // newest files. Any run of zeros may be a hole (lseek(2)), even the checksum that ends the last entry.

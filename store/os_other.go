@@ -7,8 +7,6 @@ import (
 	"os"
 )
 
-func allocated(fi os.FileInfo) int64 { return fi.Size() }
-
 // releasePages is only needed where mapped pages count as memory of the process.
 func releasePages(string, func(path string) bool) error { return nil }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
+	"github.com/brokerd/brokerd/store/volume"
 )
 
 // Reclaiming space
@@ -335,7 +336,7 @@ func (s *Store) diskUse() (u use, err error) {
 		if err != nil {
 			return ignoreMissing(err)
 		}
-		n := allocated(fi)
+		n := volume.Allocated(fi)
 		u.all += n
 		if strings.HasSuffix(path, ".vlog") {
 			u.values += n

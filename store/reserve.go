@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/syserr"
+	"github.com/brokerd/brokerd/store/volume"
 )
 
 // Full disks
@@ -66,7 +67,7 @@ func allocateAhead(name string, n int64) error {
 // allocateFile allocates the first n bytes of a file, unless it takes as much space already: XFS
 // refuses even that when it is full. It creates a missing file, and changes no file's length.
 func allocateFile(name string, n int64) error {
-	if info, err := os.Stat(name); err == nil && allocated(info) >= n {
+	if info, err := os.Stat(name); err == nil && volume.Allocated(info) >= n {
 		return nil
 	}
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY, filePerm)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/store/volume"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -150,7 +151,7 @@ func TestUnreadableFileGoesOnlyAsGarbage(t *testing.T) {
 	s.DropQueue(2)
 	testwait.Until(t, "the second file keeps its space", func() bool {
 		info, err := os.Stat(filepath.Join(s.values, "000002.vlog"))
-		return errors.Is(err, fs.ErrNotExist) || (err == nil && allocated(info) <= maxFolio)
+		return errors.Is(err, fs.ErrNotExist) || (err == nil && volume.Allocated(info) <= maxFolio)
 	})
 	if ok, err := s.vacate(filepath.Join(s.values, "000001.vlog")); ok || err == nil {
 		t.Errorf("the file with a live block is vacated: %t, %v", ok, err)

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -9,13 +10,26 @@ import (
 // Ballast is disk space that a node takes while there is plenty, and gives back when another program
 // has filled the disk. To free space, a node must first write.
 //
-// The space belongs to a file without a name. So it also returns when the process ends, and lets the
-// next one start. One goroutine at a time uses a Ballast.
+// The space belongs to a file that outlasts the process, because that program would take it as soon as
+// a crash freed it. The file holds no data. One goroutine at a time uses a Ballast.
 type Ballast struct {
-	Dir  string
-	file *os.File
+	path string
 	size int64
 	full int64 // the largest size so far
+}
+
+// BallastDir is the folder of the ballast in the store's directory. The store does not count what is
+// in other folders than its own.
+const BallastDir = "ballast"
+
+// BallastOf returns the ballast of the store in dir, with the space that an earlier process has left
+// in it. A sparse file, as a copy of the directory may have, counts as empty.
+func BallastOf(dir string) *Ballast {
+	b := &Ballast{path: filepath.Join(dir, BallastDir, "space")}
+	if info, err := os.Stat(b.path); err == nil && Allocated(info) >= info.Size() {
+		b.size, b.full = info.Size(), info.Size()
+	}
+	return b
 }
 
 // Size returns the bytes that b holds.
@@ -27,18 +41,19 @@ func (b *Ballast) Grow(size int64) error {
 	if allocate == nil {
 		return errors.ErrUnsupported
 	}
-	if b.file == nil {
-		f, err := os.OpenFile(filepath.Join(b.Dir, "ballast"), os.O_CREATE|os.O_WRONLY, 0o600)
-		if err != nil {
-			return err
-		}
-		if err := os.Remove(f.Name()); err != nil {
-			return errors.Join(err, f.Close())
-		}
-		b.file = f
+	if err := os.MkdirAll(filepath.Dir(b.path), 0o750); err != nil {
+		return err
 	}
-	if err := allocate(b.file, b.size, size); err != nil {
-		return errors.Join(err, b.file.Truncate(b.size))
+	f, err := os.OpenFile(b.path, os.O_CREATE|os.O_WRONLY, 0o640)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := f.Truncate(b.size); err != nil { // a sparse file is longer
+		return err
+	}
+	if err := allocate(f, b.size, size); err != nil {
+		return errors.Join(err, f.Truncate(b.size))
 	}
 	b.size, b.full = size, max(b.full, size)
 	return nil
@@ -55,29 +70,34 @@ func (b *Ballast) Probe(wait func()) (unwanted bool) {
 	if b.size <= step {
 		return true
 	}
-	if b.file.Truncate(b.size-step) != nil {
+	if b.shrink(b.size-step) != nil {
 		return true // Release may still work
 	}
-	b.size -= step
-	_ = b.file.Sync() // the space may return late, and counts as taken then
 	wait()
 	return b.Grow(b.size+step/2) == nil
 }
 
-// Release gives the space back. It is free on return even where that takes a commit of the file system.
+// Release gives the space back.
 func (b *Ballast) Release() error {
-	if b.file == nil {
+	err := b.shrink(0)
+	b.size = 0
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(b.file.Truncate(0), b.file.Sync(), b.Close())
+	return err
 }
 
-// Close is Release without the wait.
-func (b *Ballast) Close() error {
-	f := b.file
-	b.file, b.size = nil, 0
-	if f == nil {
-		return nil
+// shrink frees all but size bytes, and waits for the commit that some file systems need for that.
+func (b *Ballast) shrink(size int64) error {
+	f, err := os.OpenFile(b.path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
 	}
-	return f.Close()
+	defer f.Close()
+	if err := f.Truncate(size); err != nil {
+		return err
+	}
+	b.size = size
+	_ = f.Sync() // at worst the space returns late
+	return nil
 }

@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/brokerd/brokerd/store/volume"
 )
 
 // withoutIntact is how long a damaged node and one that is behind are left alone: enough for them
@@ -23,6 +25,9 @@ func (n *nemesis) damage(f Fault) error {
 	victim.damaged.Store(true)
 	var files []string
 	err := filepath.WalkDir(filepath.Join(victim.dataDir(), f.Files), func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.Name() == volume.BallastDir { // it holds no data
+			return fs.SkipDir
+		}
 		if err != nil || !e.Type().IsRegular() {
 			return err
 		}

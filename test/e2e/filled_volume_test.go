@@ -22,6 +22,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/store/volume"
 	"github.com/brokerd/brokerd/test/kit/testdisk"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnet"
@@ -61,16 +62,9 @@ func leaveFree(t *testing.T, volume string, leave int64) {
 	}
 }
 
-// holdsBallast reports whether the broker has set space aside. The file has no name.
+// holdsBallast reports whether the broker has set space aside.
 func (b *broker) holdsBallast() bool {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", b.proc.PID()))
-	for _, fd := range files {
-		if name, _ := os.Readlink(fd); strings.HasSuffix(name, "/ballast (deleted)") {
-			info, err := os.Stat(fd)
-			return err == nil && info.Size() > 0
-		}
-	}
-	return false
+	return volume.BallastOf(filepath.Join(b.dir, "messages")).Size() > 0
 }
 
 // backlog declares a queue with n small messages.
@@ -319,6 +313,43 @@ func TestWorkersOnFullDisk(t *testing.T) {
 		_, err := ch.QueuePurge("purged", false)
 		return err
 	})
+}
+
+// TestStartOnFullDisk ends a node while another program takes every free byte. The next start waits for
+// that program, and then has the room to drain a queue.
+func TestStartOnFullDisk(t *testing.T) {
+	for name, end := range map[string]func(*broker){"crash": (*broker).kill, "stop": func(b *broker) {
+		b.terminate()
+		b.end(patience) // on a full disk it may fail
+	}} {
+		t.Run(name, func(t *testing.T) {
+			const count = 5000
+			n := newFullDiskNode(t, "200m")
+			n.start()
+			backlog(t, n.broker, "classic", "classic", count)
+			backlog(t, n.broker, "quorum", "quorum", count)
+			testwait.Until(t, "the ballast", n.holdsBallast)
+			stop := n.keepFilling(t)
+			end(n.broker)
+			leaveFree(t, n.disk, 0)
+
+			n.launch()
+			testwait.Until(t, "the start waits", func() bool { return strings.Contains(n.log(n.launched), "start_waits=true") })
+			if status, why := n.readiness(t); status != http.StatusServiceUnavailable || !strings.Contains(why, "the disk is full") {
+				t.Errorf("the waiting node answers %d %s", status, why)
+			}
+			end(n.broker)
+			if !n.holdsBallast() {
+				t.Fatal("the end of a waiting node has cost its ballast")
+			}
+
+			n.launch()
+			stop()
+			n.awaitUp()
+			takeAll(t, n.channel(), "classic", count)
+			takeAll(t, n.channel(), "quorum", count)
+		})
+	}
 }
 
 // TestWorkersOnFullDiskDuringAnUpgrade has no ballast. The journal of 0.6.0 needs a larger disk.

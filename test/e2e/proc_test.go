@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/store/volume"
 )
 
 const (
@@ -94,10 +96,13 @@ func (b *broker) checkPeak(limit int64) {
 }
 
 // diskUsage returns the bytes that the files below the data directory occupy, or below a part of
-// it, holes not counted.
+// it, holes and the ballast not counted.
 func (b *broker) diskUsage(part ...string) int64 {
 	var sum int64
 	err := filepath.WalkDir(filepath.Join(append([]string{b.dir}, part...)...), func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Name() == volume.BallastDir {
+			return fs.SkipDir
+		}
 		if err != nil || entry.IsDir() {
 			return ignoreMissing(err)
 		}
