@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/durable"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/store/volume"
 )
 
 // liveData are the entries of a data directory that grow with its use. The node's other files are
@@ -23,7 +24,7 @@ func (d *diagnosis) explainDisk(f *adminv1.Finding) {
 		return
 	}
 	own, largest := measureData(d.DataDir)
-	own = min(own, size-free) // files may be sparse
+	own = min(own, size-free) // some may be on another volume
 	other := size - free - own
 	f.Evidence += fmt.Sprintf("; of %d MiB, the node's data takes up to %d MiB, and other files %d MiB", size>>20, own>>20, other>>20)
 	if largest.size >= 1<<20 {
@@ -57,14 +58,14 @@ func measureData(dir string) (own int64, largest sizedEntry) {
 	return own, largest
 }
 
-// sizeOfFiles leaves out the files that vanish meanwhile.
+// sizeOfFiles leaves out holes, and the files that vanish meanwhile.
 func sizeOfFiles(path string) (sum int64) {
 	_ = filepath.WalkDir(path, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return nil
 		}
 		if info, err := entry.Info(); err == nil {
-			sum += info.Size()
+			sum += volume.Allocated(info)
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"os"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -29,6 +30,11 @@ func TestADiskAlarmSaysWhoseFilesFillTheDisk(t *testing.T) {
 	files := fstest.MapFS{"messages/1": mebibyte, "dump.tar": mebibyte, "old/a": mebibyte, "old/b": mebibyte}
 	if err := os.CopyFS(d.DataDir, files); err != nil {
 		t.Fatal(err)
+	}
+	if runtime.GOOS == "linux" { // the store's newest files end in a hole
+		if err := os.Truncate(d.DataDir+"/messages/1", 64<<20); err != nil {
+			t.Fatal(err)
+		}
 	}
 	d.alarms()
 	want := regexp.MustCompile("up to 1 MiB, and other files.*'old' with 2 MiB.*move those away")
