@@ -70,7 +70,7 @@ func TestRequestsWaitForACrashedHome(t *testing.T) {
 			}
 		}
 		c.Isolate(home)
-		refusedAfter(time.Minute, 65*time.Second)
+		refusedAfter(2*time.Minute, 125*time.Second) // cluster.queue_wait begins when the silent node counts as down
 		c.Heal()
 		time.Sleep(10 * time.Second)
 		testmust.Succeed(t, home.Stop())

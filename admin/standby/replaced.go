@@ -16,10 +16,9 @@ type promotion struct {
 	Held  []byte
 }
 
-const (
-	promotions    meta.PairNotes[promotion] = "promotion"
-	lastPromotion                           = "last"
-)
+const promotions meta.PairNotes[promotion] = "promotion"
+
+const lastPromotion = "last"
 
 // rememberReplaced prepares a primary to become a standby. It forgets a replaced cluster that has
 // become its partner again, because that one has been rescued or has given up its messages.

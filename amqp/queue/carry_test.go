@@ -51,7 +51,7 @@ func inventory(q *Queue) string {
 					}
 					off := m.base + uint64(i)
 					again := ready[off] && q.wasDelivered(m, i) // a client that has come back has seen the others
-					fmt.Fprintf(&b, "%d: message %d, ready %t, again %t, failed %d, until %d, timed %t\n", off&serialMask,
+					fmt.Fprintf(&b, "%d: message %d, ready %t, again %t, failed %v, until %d, timed %t\n", off&serialMask,
 						binary.BigEndian.Uint64(r.Body), ready[off], again, m.failures[i], r.Deadline,
 						r.Deadline == 0 || m.mayExpire && (!ready[off] || off >= l.curOff || m.back.has(i)))
 				}

@@ -127,7 +127,7 @@ var needs = map[string]string{
 	"UpgradeService": "administrator", "UpgradeService.PlanUpgrade": "monitoring",
 	"BackupService": "administrator", "DefinitionService": "administrator", "DiagnosticService": "monitoring",
 	"DefinitionService.DiffDefinitions": "management+vhost", "DefinitionService.ApplyDefinitions": "management+vhost",
-	"WatchService": "monitoring", "WatchService.WatchLogs": "administrator",
+	"WatchService": "monitoring", "WatchService.WatchLogs": "administrator", "WatchService.WatchTopology": "management+vhost|monitoring",
 	"DiagnosticService.CollectSupport": "administrator", "DiagnosticService.GetProfile": "administrator",
 	"MQTTService.GetMQTTClient": "management+vhost|monitoring",
 }

@@ -31,7 +31,7 @@ func TestAdjustNode(t *testing.T) {
 	must(t, err)
 	st, err := nodes.GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{})
 	must(t, err)
-	if !got.GetRefuseClients() || len(got.GetSettings()) != 3 || node.LogLevel.Level() != slog.LevelError || st.GetUsage().GetMemoryLimitBytes() != 4<<30 {
+	if !got.GetRefuseClients() || len(got.GetSettings()) != 4 || node.LogLevel.Level() != slog.LevelError || st.GetUsage().GetMemoryLimitBytes() != 4<<30 {
 		t.Errorf("adjusted: %v, level %v, %v", got, node.LogLevel.Level(), st.GetUsage())
 	}
 	if conn, err := amqp.Dial("amqp://guest:guest@" + r.node.Addrs()[0] + "/"); err == nil {

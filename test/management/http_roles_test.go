@@ -126,7 +126,7 @@ func TestRoles(t *testing.T) {
 	const last = "DELETE vhosts/:vhost" // it takes the ground away
 	for _, route := range append(slices.DeleteFunc(r.routes(), func(r string) bool { return r == last }), last) {
 		method, path, _ := strings.Cut(route, " ")
-		if (path == "brokerd/session" || path == "brokerd/sign-on") && method != "GET" {
+		if (strings.HasPrefix(path, "brokerd/session") || path == "brokerd/sign-on") && method != "GET" {
 			continue // it needs no login
 		}
 		if who[route] == "anybody" {

@@ -224,7 +224,9 @@ func TestRemovedNodeIsHandedBack(t *testing.T) {
 		a.put("stream", "lost")
 		a.declare("redeclared", "classic", nil)
 		a.put("redeclared", "lost")
-		a.delaying("later", true)
+		a.must(a.channel().ExchangeDeclare("later", "x-delayed-message", true, false, false, false,
+			amqp.Table{"x-delayed-type": "fanout", "x-queue-type": "classic"})) // a replicated store would outlast the node
+		a.bind("later")
 		a.publish("later", "", "due", amqp.Publishing{Headers: amqp.Table{"x-delay": 20_000}})
 		a.device("device", func(c *testmqtt.Client) { a.must(c.Subscribe(1, "t")) })
 		a.ok(a.admin.ConvertQueue(a.ctx, &adminv1.ConvertQueueRequest{Vhost: "/", Name: "mqtt-subscription-deviceqos1", Type: "classic"}))
