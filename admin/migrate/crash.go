@@ -151,8 +151,8 @@ func (t *transfer) sortOne(ctx context.Context) error {
 	if err := t.forwardWindow(ctx); err != nil {
 		return err
 	}
-	t.detach()
-	t.crashes = 0
+	t.requeue(ctx, t.left)
+	t.left, t.crashes = 0, 0
 	if t.received == before { // another consumer has the rest
 		t.sorting = nil
 	} else if t.metered() {

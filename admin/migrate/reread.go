@@ -90,6 +90,7 @@ type reading struct {
 	// first source until those before them have moved.
 	kept   []link.Message
 	second bool
+	left   int64 // messages of a second or sorted reading that go back when its source ends
 }
 
 // mayReread excludes an auto-delete queue that cannot be pinned: any consumer would doom one that has
@@ -235,6 +236,8 @@ func (t *transfer) sift(ctx context.Context, batch []link.Message) (ready []link
 		case t.sorts():
 			if t.takeSorted(&m, whole) {
 				ready = append(ready, m)
+			} else {
+				t.left++
 			}
 		case !whole && t.rereads(&m):
 			t.views = append(t.views, viewOf(&m, t.amqp10))
@@ -294,6 +297,7 @@ func (t *transfer) takeSecond(ready []link.Message, m link.Message, whole bool) 
 		t.views = slices.Delete(t.views, i, i+1)
 	case whole:
 	case t.origin.affordsRereading(m.Failures):
+		t.left++
 		return ready
 	default:
 		t.r.lose(lostFields(t.name, t.amqp10))
@@ -333,13 +337,14 @@ func (t *transfer) reread(ctx context.Context) error {
 	if len(t.views) == 0 {
 		t.forgetReturns() // the end of the source counts those that it still has
 	}
+	left := t.left
 	t.reading = reading{}
 	t.sampled += n
 	if !t.alone() {
 		t.sampled = sampleSize
 	}
 	if t.held == 0 {
-		t.detach()
+		t.requeue(ctx, left)
 	}
 	if few {
 		tasks.Sleep(ctx, rereadPause)
@@ -350,7 +355,9 @@ func (t *transfer) reread(ctx context.Context) error {
 // readAgain starts the second reading, of n viewed messages.
 func (t *transfer) readAgain(ctx context.Context, n int64) error {
 	if len(t.kept) == 0 {
-		return t.read(ctx, !t.amqp10, n+int64(t.held))
+		n += int64(t.held)
+		t.requeue(ctx, n)
+		return t.read(ctx, !t.amqp10, n)
 	}
 	before, err := t.r.pool.count(ctx, t.lane(there), t.origin)
 	if err != nil {
@@ -372,6 +379,20 @@ func (t *transfer) readAgain(ctx context.Context, n int64) error {
 	}
 	t.source = bothReadings{Source: t.source, first: first}
 	return nil
+}
+
+// requeue ends a cancelled source that still has n messages, and waits until they are back. RabbitMQ
+// confirms the end before that, so the next reading could begin with the messages behind them.
+func (t *transfer) requeue(ctx context.Context, n int64) {
+	if n == 0 || !t.alone() { // beside another consumer, the count proves nothing
+		t.detach()
+		return
+	}
+	before, err := t.r.pool.count(ctx, t.lane(there), t.origin)
+	t.detach()
+	if err == nil { // continues meets an error again
+		t.awaitCount(ctx, func(now counts) bool { return now.ready >= before.ready+n })
+	}
 }
 
 // ofFirst marks the tag of a kept message during the second reading.
