@@ -11,6 +11,9 @@
 # must match only new.
 
 - name: 3d93eed2
+  rows:
+    - subject: Like any replicated store, it counts among a node's `queues` and `replicas`
+      matches: ['^new \w+ `(rabbitmqctl )?(status|nodes (show|list)|cluster.status)` \S+\.(queues: 9 => 10|replicas: 4 => 5)$']
 
 - name: b0f52380
   rows:
