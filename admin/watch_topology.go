@@ -56,6 +56,7 @@ type topologyWatch struct {
 
 	index uint64 // the client has all revisions up to this one
 	sent  int    // changes of the next revision that it has too
+	spare []byte // the buffer of the last response, which spares a crowd most of its garbage
 }
 
 func (svc *watchService) WatchTopology(r *adminv1.WatchTopologyRequest, stream grpc.ServerStreamingServer[adminv1.WatchTopologyResponse]) error {
@@ -131,6 +132,9 @@ func (w *topologyWatch) run(ctx context.Context) error {
 			}
 			last = time.Now()
 		}
+		if cap(changes) <= 2*partBytes { // Send has copied them
+			w.spare = changes[:0]
+		}
 		if more && ctx.Err() == nil {
 			continue
 		}
@@ -159,6 +163,7 @@ func (w *topologyWatch) next() (changes []byte, more bool, _ error) {
 		return nil, false, status.Errorf(codes.OutOfRange, "revision %d is gone, and the oldest that this node can resume from is %d: list again",
 			w.mark|w.index, w.mark|through)
 	}
+	changes = w.spare
 	for _, r := range revisions {
 		for _, c := range encodedChanges(r)[w.sent:] {
 			if len(changes) >= partBytes {

@@ -292,7 +292,7 @@ func (c countingCodec) Unmarshal(data mem.BufferSlice, _ any) error {
 	return nil
 }
 
-// BenchmarkDeclareBesideWatchers declares durable queues one after the other, on a node with a real disk.
+// BenchmarkDeclareBesideWatchers declares durable queues one after the other. With THOROUGH=1, the node uses the disk.
 func BenchmarkDeclareBesideWatchers(b *testing.B) {
 	for _, watchers := range []int{0, 1000} {
 		b.Run(fmt.Sprint("watchers=", watchers), func(b *testing.B) {
