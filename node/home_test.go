@@ -70,7 +70,8 @@ func TestRequestsWaitForACrashedHome(t *testing.T) {
 			}
 		}
 		c.Isolate(home)
-		refusedAfter(2*time.Minute, 125*time.Second) // cluster.queue_wait begins when the silent node counts as down
+		// cluster.queue_wait begins when the node counts as down: a minute after its last beat, just before the cut.
+		refusedAfter(118*time.Second, 125*time.Second)
 		c.Heal()
 		time.Sleep(10 * time.Second)
 		testmust.Succeed(t, home.Stop())

@@ -58,7 +58,7 @@ func TestEmptyTargets(t *testing.T) {
 		.*listeners .*versions? add_(vhost|super_stream) set_(cluster_name|log_level|vm_.*)
 		alarms consume_event_stream eval ping report revive shutdown stop wait`)
 	// These choose no queue, node or cluster, or have no default.
-	noTarget := oneOf(`output formatter columns user .*file tls-.* .*-ca erlang-cookie advertise cluster-id
+	noTarget := oneOf(`output formatter columns user .*file(name)? tls-.* .*-ca erlang-cookie advertise cluster-id
 		body header rate behaviour quorum type ack-mode before pattern definition set argument remove`)
 
 	n := newNode(t, "empty")
