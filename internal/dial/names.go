@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 const (
@@ -31,7 +31,7 @@ type Names struct {
 	OnFailure func(host string, err error)
 
 	mu    sync.Mutex
-	known *simplelru.LRU // *name by host; nil until the first use
+	known *simplelru.LRU[string, *name] // by host; nil until the first use
 }
 
 // name is a host that has had addresses. Names.mu guards it.
@@ -181,10 +181,9 @@ func (n *Names) report(host string, err error) {
 // find returns nil for an unknown host. mu is held.
 func (n *Names) find(host string) *name {
 	if n.known == nil {
-		n.known, _ = simplelru.NewLRU(maxNames, nil) // the size is valid
+		n.known, _ = simplelru.NewLRU[string, *name](maxNames, nil) // the size is valid
 	}
-	v, _ := n.known.Get(host)
-	known, _ := v.(*name)
+	known, _ := n.known.Get(host)
 	return known
 }
 

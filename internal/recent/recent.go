@@ -5,7 +5,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // maxKeys is the size of a Table.
@@ -15,7 +15,7 @@ const maxKeys = 4096
 // for concurrent use.
 type Table[K comparable, V any] struct {
 	mu  sync.Mutex
-	lru *simplelru.LRU // nil until the first Update
+	lru *simplelru.LRU[K, V] // nil until the first Update
 }
 
 // Update replaces the value of key, which is zero at first. change runs under the table's lock.
@@ -23,10 +23,9 @@ func (t *Table[K, V]) Update(key K, change func(V) V) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.lru == nil {
-		t.lru, _ = simplelru.NewLRU(maxKeys, nil) // the size is valid
+		t.lru, _ = simplelru.NewLRU[K, V](maxKeys, nil) // the size is valid
 	}
-	found, _ := t.lru.Peek(key)
-	old, _ := found.(V)
+	old, _ := t.lru.Peek(key)
 	t.lru.Add(key, change(old))
 }
 
@@ -38,7 +37,7 @@ func (t *Table[K, V]) All(yield func(K, V) bool) {
 		return
 	}
 	for _, key := range t.lru.Keys() {
-		if v, _ := t.lru.Peek(key); !yield(key.(K), v.(V)) {
+		if v, _ := t.lru.Peek(key); !yield(key, v) {
 			return
 		}
 	}
