@@ -43,7 +43,7 @@ func (w *world) awaitCue(l *lane, o contract.Outcome, rng *rand.Rand) {
 	})
 	select {
 	case <-next:
-		time.Sleep(time.Duration(rng.Int64N(int64(3*w.Latency + 500*time.Microsecond))))
+		time.Sleep(time.Duration(rng.Int64N(int64(3*w.step() + 500*time.Microsecond))))
 	case <-time.After(cueTime):
 	}
 }

@@ -134,7 +134,7 @@ func (d *deployer) publish(v *visitor, c visit, burst <-chan struct{}) error {
 
 // withinChange returns that share of the time that a request for a file takes, roughly.
 func (d *deployer) withinChange(share float64) time.Duration {
-	return time.Duration(share * float64(12*d.Latency+4*time.Millisecond))
+	return time.Duration(share * float64(12*d.step()+4*time.Millisecond))
 }
 
 // interrupt returns while a request for a file is in progress, or false if none comes soon. The node

@@ -13,7 +13,7 @@
 // rule. Copy that scenario to testdata with the fix.
 //
 // The seed also draws the limits and times of each lane (values.go). In half of the seeds, faults and
-// moves come right after a settlement (aim.go).
+// moves come right after a settlement (aim.go). A round trip between two nodes takes 0 to 100 ms.
 //
 // Half of the seeds have the defaults of the image (rabbitmode.go). A quarter start with the behaviour
 // and the formats of an earlier release, and finish the upgrade amid the faults (upgrade.go). With

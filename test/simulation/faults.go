@@ -159,7 +159,7 @@ func (w *world) healLinks(s *site) {
 	nodes := w.nodesOf(s)
 	for i, a := range nodes {
 		for _, b := range nodes[:i] {
-			w.cluster.Slow(a, b, w.Latency)
+			w.cluster.Slow(a, b, w.linkDelay())
 		}
 	}
 }

@@ -28,7 +28,9 @@ type scenario struct {
 	Events []event
 	// Latency slows all disks and links between nodes, so that faults meet work in progress.
 	Latency time.Duration
-	Paging  bool // queues keep few messages in memory
+	// RoundTrip, unless it is 0, takes the place of Latency on the links between the nodes of a site.
+	RoundTrip time.Duration `json:",omitempty"`
+	Paging    bool          // queues keep few messages in memory
 	// Values has the limits of the lanes. One that is missing has plainValues.
 	Values map[string]values `json:",omitempty"`
 	// Aimed lets sudden faults, moves and conversions wait for a settlement; see aim.go.
@@ -79,8 +81,25 @@ func newScenario(seed uint64, focus parts) scenario {
 	if focus.has(rabbitMode) || s.random(rabbitMode).IntN(2) == 0 {
 		s = s.inRabbitMode()
 	}
+	s.RoundTrip = s.randomRoundTrip()
 	return s
 }
+
+// randomRoundTrip returns 0 for half of the seeds, and otherwise up to 100 ms.
+func (s scenario) randomRoundTrip() time.Duration {
+	rng := s.random("round trip")
+	longest := pick[time.Duration](rng, 5, 30, 100, 100) * time.Millisecond
+	if s.plans(sicknesses...) { // a healthy request must stay well below sickDelay
+		longest = min(longest, 20*time.Millisecond)
+	}
+	return given(rng.IntN(2) == 0, upTo(rng, longest))
+}
+
+// linkDelay is how long a packet takes from one healthy node of a site to another.
+func (s scenario) linkDelay() time.Duration { return cmp.Or(s.RoundTrip/2, s.Latency) }
+
+// step is the longer of a packet's way and a write to a disk. A request takes some of each.
+func (s scenario) step() time.Duration { return max(s.linkDelay(), s.Latency) }
 
 // plainScenario is newScenario for new clusters with the defaults of plain brokerd.
 func plainScenario(seed uint64, focus parts) scenario {
@@ -175,7 +194,7 @@ func (s scenario) String() string {
 	for _, e := range s.Events {
 		fmt.Fprintf(&b, "%s at %v for %v; ", e.Part, e.At, e.For)
 	}
-	fmt.Fprintf(&b, "latency %v, paging %t, aimed %t", s.Latency, s.Paging, s.Aimed)
+	fmt.Fprintf(&b, "latency %v, round trip %v, paging %t, aimed %t", s.Latency, 2*s.linkDelay(), s.Paging, s.Aimed)
 	if s.RabbitMode {
 		b.WriteString(", RabbitMQ mode")
 	}
@@ -205,6 +224,9 @@ func (s scenario) removals() []func(*scenario) bool {
 	}
 	if s.RabbitMode {
 		all = append(all, func(s *scenario) bool { s.RabbitMode = false; return !s.anyLaneHas(modeFeatures...) })
+	}
+	if s.RoundTrip != 0 {
+		all = append(all, func(s *scenario) bool { s.RoundTrip = 0; return true })
 	}
 	if s.From != 0 {
 		all = append(all, func(s *scenario) bool { s.From = 0; return !s.plans(finishUpgrade) })

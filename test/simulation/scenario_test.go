@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -45,6 +46,21 @@ func TestTurnsFitASeries(t *testing.T) {
 		if l := newScenario(seed, nil).Lanes[turnLane]; !l.valid() {
 			t.Errorf("seed %d: %v is no lane", seed, l)
 		}
+	}
+}
+
+func TestSeedsDrawRoundTrips(t *testing.T) {
+	var short, long int
+	for seed := range uint64(100) {
+		trip := 2 * newScenario(seed, nil).linkDelay()
+		if trip > 100*time.Millisecond {
+			t.Errorf("seed %d has a round trip of %v", seed, trip)
+		}
+		short += given(trip <= 5*time.Millisecond, 1)
+		long += given(trip >= 50*time.Millisecond, 1)
+	}
+	if short < 30 || long < 5 {
+		t.Errorf("of 100 round trips, %d are short and %d long", short, long)
 	}
 }
 

@@ -211,7 +211,7 @@ func (v *visitor) delayJobs(c visit, t *contract.Temporary, queueType part, jobs
 			v.Locked(func() { *jobs = append(*jobs, job) })
 		}
 		// The deletion takes some round trips and writes.
-		next := u.End.To + time.Duration(v.rng.IntN(9)-3)*max(v.Latency, 100*time.Microsecond)
+		next := u.End.To + time.Duration(v.rng.IntN(9)-3)*max(v.step(), 100*time.Microsecond)
 		if v.rng.IntN(8) == 0 {
 			next += 3 * time.Second
 		}
