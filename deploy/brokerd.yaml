@@ -1,5 +1,5 @@
 ## Example configuration of brokerd: every key with its default. To change one, remove the # before it.
-## docs/configuration.md says which values are allowed.
+## docs/reference/configuration.md says which values are allowed.
 ## Directory of everything that survives a restart. Created if it does not exist.
 #data_dir: ./brokerd-data
 

@@ -13,7 +13,7 @@
 // queues, and the stores of exchanges and of MQTT. Of each queue it keeps the pause, the undo guard, the
 // deduplication keys, and all unacknowledged messages with their state: redelivery, counts, retry
 // time, annotations and death. It keeps nothing that describes one cluster, such as nodes, placement,
-// records and the messages in undo. TestWhatLasts checks this, and writes it out in docs/what-lasts.md.
+// records and the messages in undo. TestWhatLasts checks this, and writes it out in docs/reference/what-lasts.md.
 //
 // # Series
 //

@@ -68,7 +68,7 @@ func (d *diagnosis) expiring(c Certificate, name string) {
 		severity = warning
 		remedy = "remove it if no peer needs it any more: " + remedy
 	} else if c.CA {
-		remedy = "change the CA (docs/chores.md#change-the-ca): " + remedy
+		remedy = "change the CA (docs/certificates-and-passwords.md#change-the-ca): " + remedy
 	}
 	d.found(severity, &adminv1.Finding{Object: c.Section, Finding: name + " " + what, Remedy: remedy,
 		Evidence: fmt.Sprintf("'%s' %s %s", c.Subject, until, c.Expires.UTC().Format(time.RFC3339))})

@@ -48,7 +48,7 @@ func (d *diagnosis) versions() {
 func agreeOn(key string) string {
 	remedy := fmt.Sprintf("set %s alike on all nodes, and restart those that change", key)
 	if key == "queue.default_type" {
-		remedy += "; existing queues keep their type until you convert them (docs/conversion.md)"
+		remedy += "; existing queues keep their type until you convert them (docs/quorum-queues.md#convert-a-queue)"
 	}
 	return remedy
 }

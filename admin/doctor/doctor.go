@@ -145,7 +145,7 @@ var checks = []struct {
 	{"expired_leases", false, (*diagnosis).expiredLeases, "a consumer that takes longer than its lease"},
 	{"looping_messages", false, (*diagnosis).loops, "a message that is requeued again and again, or keeps returning through a retry queue"},
 	{"missing_dead_letter_exchange", true, (*diagnosis).deadLetters, "a queue whose dead-letter exchange does not exist"},
-	{"refused_arguments", false, (*diagnosis).refusedArguments, "a client that declares a queue or exchange with other arguments, which could be [altered](alter.md)"},
+	{"refused_arguments", false, (*diagnosis).refusedArguments, "a client that declares a queue or exchange with other arguments, which could be [altered](../alter.md)"},
 	{"connection_churn", false, (*diagnosis).churn, "clients that keep opening and closing connections"},
 	{"leaked_channels", false, (*diagnosis).leakedChannels, "a connection with 200 unused channels, or near its limit"},
 	{"leaked_connections", false, (*diagnosis).leakedConnections, "200 unused connections of one user and address"},

@@ -15,7 +15,7 @@ func TestManualListsChecks(t *testing.T) {
 		rows = append(rows, fmt.Sprintf("| `%s` | %s |\n", c.name, c.finds))
 	}
 	slices.Sort(rows)
-	testdoc.Part(t, "../../docs/doctor.md", "checks", "| check | finds |\n| --- | --- |\n"+strings.Join(rows, ""))
+	testdoc.Part(t, "../../docs/reference/doctor-checks.md", "checks", "| check | finds |\n| --- | --- |\n"+strings.Join(rows, ""))
 	for why, v := range verdicts {
 		if !slices.Contains(Checks(), v.check) {
 			t.Errorf("no check reports the diagnosis %q", why)

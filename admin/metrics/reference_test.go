@@ -30,7 +30,7 @@ func TestManualListsMessageCounters(t *testing.T) {
 	for _, c := range slices.Concat(msgstat.Publishes, msgstat.Deliveries) {
 		table += fmt.Sprintf("| %s | %s | %s | %s |\n", code(c.Global), code(c.Object), code(c.Stat), c.Help)
 	}
-	testdoc.Part(t, "../../docs/metrics.md", "message counters", table)
+	testdoc.Part(t, "../../docs/reference/metrics.md", "message counters", table)
 }
 
 func TestManualListsNodeMetrics(t *testing.T) {
@@ -57,7 +57,7 @@ func TestManualListsNodeMetrics(t *testing.T) {
 		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", f.GetName(), strings.ToLower(f.GetType().String()),
 			strings.Join(slices.Sorted(maps.Keys(labels)), ", "), f.GetHelp())
 	}
-	testdoc.Part(t, "../../docs/metrics.md", "node metrics", table)
+	testdoc.Part(t, "../../docs/reference/metrics.md", "node metrics", table)
 }
 
 func rowsOf[T any](object, prefix string, tables ...[]series[T]) (rows string) {
@@ -89,5 +89,5 @@ func TestManualListsObjectMetrics(t *testing.T) {
 			t.Errorf("the table lacks %s", m[1])
 		}
 	}
-	testdoc.Part(t, "../../docs/metrics.md", "object metrics", table)
+	testdoc.Part(t, "../../docs/reference/metrics.md", "object metrics", table)
 }

@@ -26,7 +26,7 @@ func TestManualListsChanges(t *testing.T) {
 		}
 		text += fmt.Sprintf("| `%s` | %s | %s | %s |\n", row.Name, row.Release, summary, also)
 	}
-	testdoc.Part(t, "../../docs/upgrade-reference.md", "changes", text)
+	testdoc.Part(t, "../../docs/reference/upgrade-changes.md", "changes", text)
 }
 
 func TestNewestReleaseIsThisOne(t *testing.T) {

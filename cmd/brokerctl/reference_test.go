@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,25 +13,16 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testdoc"
 )
 
-// TestReference keeps the second part of docs/brokerctl.md equal to the help, and sees to it that
+// TestReference keeps docs/reference/commands.md equal to the help, and sees to it that
 // every command has some.
 func TestReference(t *testing.T) {
 	t.Parallel()
-	file := filepath.Join("..", "..", "docs", "brokerctl.md")
-	data, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	const mark = "-run TestReference -update`.\n\n"
-	head, _, found := strings.Cut(string(data), mark)
-	if !found {
-		t.Fatalf("%s has no line that ends with %q", file, mark)
-	}
+	file := filepath.Join("..", "..", "docs", "reference", "commands.md")
 	var b strings.Builder
-	b.WriteString(head + mark)
+	b.WriteString("# Commands of brokerctl\n\nThis page is generated from the help: `go test ./cmd/brokerctl -run TestReference -update`.\n\n")
 	root := rootCommand("", false)
 	for _, group := range root.Groups() {
-		fmt.Fprintf(&b, "### %s\n\n", strings.TrimSuffix(group.Title, ":"))
+		fmt.Fprintf(&b, "## %s\n\n", strings.TrimSuffix(group.Title, ":"))
 		rows := 0
 		each(root, func(cmd *cobra.Command) {
 			top := cmd
@@ -67,7 +57,7 @@ func reference(b *strings.Builder, cmd *cobra.Command) {
 	if long == "" {
 		long = cmd.Short + "."
 	}
-	fmt.Fprintf(b, "#### %s\n\n%s\n\n", strings.TrimPrefix(cmd.UseLine(), "brokerctl "), long)
+	fmt.Fprintf(b, "### %s\n\n%s\n\n", strings.TrimPrefix(cmd.UseLine(), "brokerctl "), long)
 	var flags []string
 	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if cmd.PersistentFlags().Lookup(f.Name) == nil && f.Name != "help" && !f.Hidden {

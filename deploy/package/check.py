@@ -175,7 +175,7 @@ accidents = {
     "A disk is full": fill_disk,
     "Replace a lost node": upgrade_beside_loss,
     "Grow or move a disk": lambda: machines["node2"].type("mount -t tmpfs tmpfs /mnt"),
-    "Withdraw the old CA": lambda: follow("chores.md", "node1", "Renew certificates"),
+    "Withdraw the old CA": lambda: follow("certificates-and-passwords.md", "node1", "Renew certificates"),
     "A majority is permanently lost": lambda: lose("node2", "node3"),
     "Messages were deleted": lambda: machines["node1"].type("brokerctl queues purge orders --yes"),
 }

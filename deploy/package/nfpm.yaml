@@ -33,6 +33,7 @@ contents:
   - {src: deploy/alerts.yml, dst: /usr/share/brokerd/alerts.yml, file_info: {mode: 0644}}
   - {src: deploy/grafana/brokerd.json, dst: /usr/share/brokerd/grafana.json, file_info: {mode: 0644}}
   - {src: docs/*.md, dst: /usr/share/doc/brokerd/, file_info: {mode: 0644}}
+  - {src: docs/reference/*.md, dst: /usr/share/doc/brokerd/reference/, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/brokerd/copyright, file_info: {mode: 0644}}
 scripts:
   postinstall: deploy/package/postinstall

@@ -51,11 +51,12 @@ bom() {
 		}'
 }
 
-# manual PAGE SECTION FILE makes a page of a document.
+# manual PAGE SECTION FILE... makes a page of documents.
 manual() {
+	local file
 	{
 		head -n 1 "$3" | grep -q '^%' || printf '%% %s %s\n\n' "${1^^}" "$2"
-		cat "$3"
+		for file in "${@:3}"; do cat "$file" && echo; done
 	} | "$stage/go-md2man" | gzip -9n >"$stage/man/$1.$2.gz"
 }
 
@@ -63,8 +64,8 @@ mkdir "$stage/man" "$stage/completion"
 GOBIN=$stage go install -trimpath "$md2man"
 GOBIN=$stage go install -trimpath "$nfpm"
 manual brokerd 8 deploy/package/brokerd.md
-manual brokerd.yaml 5 docs/configuration.md
-manual brokerctl 1 docs/brokerctl.md
+manual brokerd.yaml 5 docs/reference/configuration.md
+manual brokerctl 1 docs/brokerctl.md docs/load-generator.md docs/reference/commands.md
 go build -trimpath -buildvcs=false -o "$stage/native/" ./cmd/brokerctl
 for shell in bash zsh fish; do "$stage/native/brokerctl" completion "$shell" >"$stage/completion/brokerctl.$shell"; done
 

@@ -20,6 +20,6 @@ func WithDefinitions(path string) Option {
 	return func(o *options) { o.definitions = append(o.definitions, path) }
 }
 
-// WithSetting sets a key of docs/configuration.md on every node, such as "queue.default_type" to
+// WithSetting sets a key of docs/reference/configuration.md on every node, such as "queue.default_type" to
 // "quorum". Start refuses the keys that it assigns itself: names, addresses and the data directory.
 func WithSetting(key, value string) Option { return func(o *options) { o.settings[key] = value } }

@@ -17,7 +17,7 @@ import (
 //	go test ./node/config/ -run TestReference -update
 func TestReference(t *testing.T) {
 	for name, generate := range map[string]func() []byte{
-		"docs/configuration.md": reference,
+		"docs/reference/configuration.md": reference,
 		"deploy/brokerd.yaml":   example,
 	} {
 		testdoc.File(t, filepath.Join("..", "..", filepath.FromSlash(name)), generate())
@@ -86,12 +86,12 @@ func reference() []byte {
 
 Each setting comes from a command-line flag, an environment variable, the configuration file or its
 default, in this order of precedence. The file is YAML, and is named by ` + "`--config`" + ` or
-` + "`BROKERD_CONFIG`" + `. [deploy/brokerd.yaml](../deploy/brokerd.yaml) is an example with all defaults.
+` + "`BROKERD_CONFIG`" + `. [deploy/brokerd.yaml](../../deploy/brokerd.yaml) is an example with all defaults.
 
 ` + "`brokerd config print`" + ` shows every value and its source. ` + "`brokerd config check`" + ` validates the
 settings, and the certificates and definitions that they name, without starting a node. brokerd
 refuses to start with an unknown key or variable, or an invalid value. A running node
-[checks its own files](doctor.md#the-next-start).
+[checks its own files](../doctor.md#the-next-start).
 
 - Dots in a key stand for nesting in the file: ` + "`log.level`" + ` is ` + "`level`" + ` under ` + "`log`" + `. The environment
   variable is the key in upper case, with the prefix ` + "`BROKERD_`" + ` and ` + "`_`" + ` for dots:
@@ -130,7 +130,7 @@ This page is generated from the table of keys in ` + "`node/config/keys.go`" + `
 		case k.Default == "":
 			deflt = "none"
 		}
-		meaning := k.Help
+		meaning := strings.ReplaceAll(k.Help, "](", "](../") // the help links to pages of docs/
 		if k.Flag != "" {
 			meaning += " Flag `--" + k.Flag + "`."
 		}
@@ -151,7 +151,7 @@ This page is generated from the table of keys in ` + "`node/config/keys.go`" + `
 func example() []byte {
 	var b bytes.Buffer
 	b.WriteString("## Example configuration of brokerd: every key with its default. To change one, remove the # before it.\n" +
-		"## docs/configuration.md says which values are allowed.\n")
+		"## docs/reference/configuration.md says which values are allowed.\n")
 	var sections layout
 	last := ""
 	for i := range keys {

@@ -16,13 +16,13 @@ import (
 
 const (
 	adminPackage = "brokerd.admin.v1"
-	output       = "docs/grpc-reference.md"
+	output       = "docs/reference/grpc.md"
 	internalMark = "Internal:"
 )
 
 const head = `# Reference of the gRPC API
 
-This page is generated from [proto/admin/v1](../proto/admin/v1). [The gRPC API](grpc.md) has the rules for all calls.
+This page is generated from [proto/admin/v1](../../proto/admin/v1). [The gRPC API](../grpc.md) has the rules for all calls.
 Do not use the calls and fields that are marked **internal**: nodes and clusters use them among themselves.
 
 `

@@ -20,6 +20,21 @@ var (
 	punctuation = regexp.MustCompile(`[^\w -]`)
 )
 
+// releasedLinks are the pages and headings that released programs, alerts, units and example files
+// name. They must stay, because those are still in use. Append to the list at each release.
+var releasedLinks = []string{
+	"README.md", "alter.md", "backup.md", "chores.md#change-the-ca", "compatibility.md",
+	"configuration.md#settings-that-must-agree", "containers.md", "conversion.md", "from-rabbitmq.md",
+	"leases.md", "message-groups.md", "quotas.md", "rabbitmq-4.3.md",
+	"rabbitmq-mode.md#answers-to-tools", "rabbitmq-mode.md#what-clients-see", "retries.md",
+	"runbook.md#a-client-misses-heartbeats", "runbook.md#a-majority-is-permanently-lost",
+	"runbook.md#a-virtual-host-was-deleted", "runbook.md#errors-and-log-messages",
+	"runbook.md#handshakes-fail", "standby.md", "undo.md",
+}
+
+// pointers are the pages that only lead from a released link to its subject. The index omits them.
+var pointers = []string{"chores.md", "configuration.md", "conversion.md"}
+
 func hasAnchor(page, anchor string) bool {
 	return slices.ContainsFunc(heading.FindAllStringSubmatch(page, -1), func(h []string) bool {
 		return strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
@@ -31,7 +46,8 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 	const index = "docs/README.md"
 	pages := testmanual.Pages(t, tree)
 	for name, page := range pages {
-		if path.Dir(name) == "docs" && name != index && !strings.Contains(pages[index], "("+path.Base(name)+")") {
+		below, inManual := strings.CutPrefix(name, "docs/")
+		if inManual && name != index && !slices.Contains(pointers, below) && !strings.Contains(pages[index], "("+below+")") {
 			broken = append(broken, index+" does not list "+name)
 		}
 		for _, m := range link.FindAllStringSubmatch(testmanual.Code.ReplaceAllString(page, ""), -1) {
@@ -57,6 +73,17 @@ func TestManualLinks(t *testing.T) {
 	tree := fstest.MapFS{"docs/a.md": {Data: []byte("# 1. A, `b`\n[fine](#1-a-b) [file](b.md) [heading](a.md#b)")}}
 	if got := brokenLinks(t, tree); len(got) != 3 {
 		t.Errorf("got %q, want a file, a heading and an unlisted page", got)
+	}
+}
+
+func TestReleasedLinksWork(t *testing.T) {
+	t.Parallel()
+	pages := testmanual.Pages(t, os.DirFS("../.."))
+	for _, released := range releasedLinks {
+		name, anchor, _ := strings.Cut(released, "#")
+		if page, found := pages["docs/"+name]; !found || (anchor != "" && !hasAnchor(page, anchor)) {
+			t.Errorf("a release links to docs/%s, which is gone", released)
+		}
 	}
 }
 

@@ -26,7 +26,7 @@ func (c *checker) checkTwoPriorities(waits []wait) {
 			}
 		}
 		what := fmt.Sprintf("%d normal and %d high messages went before a high one", normal, high)
-		// A rejoin declares a queue anew that has become classic, without them (docs/what-lasts.md).
+		// A rejoin declares a queue anew that has become classic, without them (docs/reference/what-lasts.md).
 		redeclared := !c.replicated(w.To) && c.During(Span{c.converted, w.To}, Refill)
 		c.judge("two priorities", normal <= high+1, redeclared || w.To <= w.From+travelTime, what, w.publish.ID)
 	}

@@ -461,7 +461,7 @@
       brokerd: a day for virtual hosts, nodes and the overview; an hour for queues and exchanges, or less if thousands of queues are busy; none for connections and channels, in lists, or for times before a restart or failover (`brokerd/timeline` has those)
     - subject: 'traffic between objects: `incoming`, `outgoing`, `publishes`, `deliveries`'
       rabbitmq: counted with `rates_mode = detailed`
-      brokerd: always empty; the [metrics](metrics.md) have it
+      brokerd: always empty; the [metrics](reference/metrics.md) have it
     - subject: a node's totals
       rabbitmq: up to 5 s old
       brokerd: current; up to 5 s old if the node has more than 5,000 queues and connections
@@ -520,10 +520,10 @@
       brokerd: both return all fields; if a vhost is named `detailed`, the route lists its queues
     - subject: '`/api/nodes/.../memory`'
       rabbitmq: '26 categories'
-      brokerd: 'the same categories, of which [five](metrics.md#memory) are non-zero'
+      brokerd: 'the same categories, of which [five](reference/metrics.md#memory) are non-zero'
     - subject: '`/api/config/effective`'
       rabbitmq: Erlang terms
-      brokerd: "[brokerd's settings](configuration.md) as JSON, without secrets"
+      brokerd: "[brokerd's settings](reference/configuration.md) as JSON, without secrets"
     - subject: '`/api/deprecated-features/used`'
       rabbitmq: 'those that a later release will refuse'
       brokerd: 'empty, because brokerd keeps them'
@@ -563,7 +563,7 @@
         - '^row rabbitmqadmin: 200 => 404$'
     - subject: '`/api/login`'
       rabbitmq: sets a cookie for the management UI
-      brokerd: "404; [brokerd's UI](http.md#the-management-ui) has its own login route"
+      brokerd: "404; [brokerd's UI](management-ui.md) has its own login route"
     - subject: request size limit
       rabbitmq: '`management.http.max_body_size`'
       brokerd: '`http.max_body`, 20 MiB by default'
@@ -858,7 +858,7 @@
         - 'x-received-from\[0\]\.:?cluster-id: - =>'
 
 - name: metrics
-  page: metrics.md
+  page: reference/metrics.md
   rows:
     - subject: Erlang (except the uptime and the links between nodes), reductions, Mnesia, message store, queue index, `stream_segments`, internals of Ra, plugin versions
       brokerd: missing; see `go_*`, `brokerd_store_*` and `brokerd_quorum_*`
@@ -904,7 +904,7 @@
       brokerd: without messages that an exchange delays or checks for duplicates
       why: they reach their queues through an internal queue
     - subject: '`channel_exchange_metrics`, `channel_queue_metrics`'
-      brokerd: 'the labels `exchange` and `queue` in [RabbitMQ mode](rabbitmq-mode.md#answers-to-tools), for up to 1,000 of each on a channel; the rest has none'
+      brokerd: 'the labels `exchange` and `queue` in [RabbitMQ mode](../rabbitmq-mode.md#answers-to-tools), for up to 1,000 of each on a channel; the rest has none'
       why: 'each pair takes memory'
     - subject: '`channel_queue_exchange_metrics`'
       brokerd: 'no label `channel`; outside RabbitMQ mode, only `queue` and `vhost`'

@@ -350,11 +350,11 @@ func TestWhatLastsIsDocumented(t *testing.T) {
 		table := omissionTable(rows, column)
 		if path.page != "" {
 			testdoc.Part(t, "../../docs/"+path.page, "left out by "+path.name, table)
-			table = fmt.Sprintf("[Its own page](%s) lists what it leaves out.\n", path.page)
+			table = fmt.Sprintf("[Its own page](../%s) lists what it leaves out.\n", path.page)
 		}
 		sections = append(sections, "## "+strings.ToUpper(path.name[:1])+path.name[1:]+"\n\n"+table)
 	}
-	testdoc.Part(t, "../../docs/what-lasts.md", "omissions", strings.Join(sections, "\n"))
+	testdoc.Part(t, "../../docs/reference/what-lasts.md", "omissions", strings.Join(sections, "\n"))
 }
 
 func omissionTable(rows []specimen, column int) string {

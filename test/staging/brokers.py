@@ -7,7 +7,7 @@ from applications import PASSWORD, USER
 from manual import NODES, blocks
 from staging_site import Site
 
-CHORES = "chores.md"
+NODE_RECIPES, CREDENTIALS = "nodes.md", "certificates-and-passwords.md"
 CRASH = re.compile(r"(?m)^(?:panic:|fatal error:|.*\binternal error\b).*")
 
 
@@ -35,39 +35,39 @@ brokerctl permissions set {USER}""")
         self.site.on(node, f"kill -s {name} -- -$(cat /run/{self.unit}.pid)")
 
     def drain_and_restart(self, node: str) -> None:
-        self.site.follow(CHORES, "Restart a node", node2=node)
+        self.site.follow(NODE_RECIPES, "Restart a node", node2=node)
 
     def reboot(self, order: tuple[str, ...]) -> None:
-        self.site.follow(CHORES, "Reboot all nodes", order)
+        self.site.follow(NODE_RECIPES, "Reboot all nodes", order)
 
     def upgrade(self, order: tuple[str, ...]) -> None:
         self.site.follow("upgrading.md", "Upgrading", order)
         self.site.follow("upgrading.md", "Finish the upgrade")
 
     def add_node4(self) -> None:
-        self.site.follow(CHORES, "Add a node")
+        self.site.follow(NODE_RECIPES, "Add a node")
 
     def retire_node4(self) -> None:
-        self.site.follow(CHORES, "Retire a node")
+        self.site.follow(NODE_RECIPES, "Retire a node")
 
     def replace(self, node: str) -> None:
-        self.site.follow(CHORES, "Replace a lost node", node3=node)
+        self.site.follow(NODE_RECIPES, "Replace a lost node", node3=node)
 
     def readdress(self, node: str) -> None:
-        stop, start, reload = blocks(CHORES, "Change a node's address")
+        stop, start, reload = blocks(NODE_RECIPES, "Change a node's address")
         self.site.type(stop, node2=node)
         self.site.machines.readdress(node)
         self.site.type(start, node2=node)
         self.site.type(reload)
 
     def renew_certificates(self) -> None:
-        self.site.follow(CHORES, "Renew certificates")
+        self.site.follow(CREDENTIALS, "Renew certificates")
 
     def add_second_user(self) -> None:
-        self.site.type(blocks(CHORES, "Change a password")[0])
+        self.site.type(blocks(CREDENTIALS, "Change a password")[0])
 
     def lock_first_user(self) -> None:
-        self.site.type(blocks(CHORES, "Change a password")[1])
+        self.site.type(blocks(CREDENTIALS, "Change a password")[1])
 
     def logs(self) -> str:
         files = [Path(f"{machine.root}/var/log/{self.unit}.log") for machine in self.site.made]
@@ -188,7 +188,7 @@ until {LOCAL_HTTP}{ready}; do sleep 1; done"""
         self.start(node)
 
     def add_node4(self) -> None:
-        certificate, _, balancer = blocks(CHORES, "Add a node")
+        certificate, _, balancer = blocks(NODE_RECIPES, "Add a node")
         self.site.type(certificate)
         self.join("node4")
         self.site.on("node4", "rabbitmq-queues grow rabbit@node4 all\nrabbitmq-queues rebalance all")
@@ -198,10 +198,10 @@ until {LOCAL_HTTP}{ready}; do sleep 1; done"""
         self.site.on("node4", self.drain)
         self.stop("node4")
         self.site.on("node1", f"{self.forget} rabbit@node4")
-        self.site.type(blocks(CHORES, "Retire a node")[-1])
+        self.site.type(blocks(NODE_RECIPES, "Retire a node")[-1])
 
     def replace(self, node: str) -> None:
-        _, certificate, _, balancer = blocks(CHORES, "Replace a lost node")
+        _, certificate, _, balancer = blocks(NODE_RECIPES, "Replace a lost node")
         # RabbitMQ refuses until it has noticed the loss.
         self.site.on("node1", f"until {self.forget} rabbit@{node}; do sleep 5; done")
         self.site.type(certificate, node3=node)
@@ -217,7 +217,7 @@ until {LOCAL_HTTP}{ready}; do sleep 1; done"""
         self.stop(node)
         self.site.machines.readdress(node)
         self.start(node)
-        self.site.type(blocks(CHORES, "Change a node's address")[-1])
+        self.site.type(blocks(NODE_RECIPES, "Change a node's address")[-1])
 
     def add_second_user(self) -> None:
         self.add_user("shop2", "change-me-next")

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from applications import Application
-from brokers import CHORES
+from brokers import CREDENTIALS
 from manual import NODES
 from staging_site import Site
 
@@ -149,13 +149,13 @@ def certificates(site: Site) -> None:
 @event("new CA")
 def ca(site: Site) -> None:
     site.rest(False)
-    site.follow(CHORES, "Change the CA")
+    site.follow(CREDENTIALS, "Change the CA")
     time.sleep(BALANCER_NOTICES)
     site.trust("both.pem")
     site.deploy(*site.applications.values())
     site.begin()  # the applications' own start says nothing about the broker
     certificates(site)
-    site.follow(CHORES, "Withdraw the old CA")
+    site.follow(CREDENTIALS, "Withdraw the old CA")
     time.sleep(BALANCER_NOTICES)
 
 

@@ -1,7 +1,7 @@
 """Takes applications through routine operations, on brokerd and on RabbitMQ. It needs root.
 
 Each broker and seed gets a site in namespaces of its own, and saves its results and logs in a
-folder of --out. docs/staging.md describes the site.
+folder of --out. docs/downtime.md describes the site.
 """
 import argparse
 import os
@@ -49,7 +49,7 @@ def parse() -> argparse.Namespace:
     add("--apps", type=path, default=WORK / "apps", help="the same for the applications")
     add("--out", type=path, default=WORK / "runs", help="folder for results and logs")
     add("--report", action="store_true", help="run nothing, and report the saved results")
-    add("--update", action="store_true", help="write the tables of docs/staging.md and README.md")
+    add("--update", action="store_true", help="write the tables of docs/downtime.md and README.md")
     add("--inside", type=path, help=argparse.SUPPRESS)  # the folder with the packages
     options = parser.parse_args()
     if options.doctor and options.brokers != ["brokerd"]:
@@ -110,9 +110,9 @@ def main() -> None:
     tables = report.tables(runs, titles)
     print(report.details(runs), tables, sep="\n\n")
     if options.update and options.events == OUTAGES:
-        report.update(REPOSITORY / "docs/staging.md", tables, "outages")
+        report.update(REPOSITORY / "docs/downtime.md", tables, "outages")
     elif options.update:
-        report.update(REPOSITORY / "docs/staging.md", tables)
+        report.update(REPOSITORY / "docs/downtime.md", tables)
         report.update(REPOSITORY / "README.md", report.summary(runs))
     sys.exit("\n".join(report.failures(runs, untimed=OUTAGES)) or 0)
 

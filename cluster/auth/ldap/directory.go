@@ -17,7 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 )
 
-// Options configure a Directory. docs/configuration.md describes them under auth.ldap.
+// Options configure a Directory. docs/reference/configuration.md describes them under auth.ldap.
 type Options struct {
 	Servers     []string
 	StartTLS    bool

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Options configure a Backend. docs/configuration.md describes each setting under auth.oauth2.
+// Options configure a Backend. docs/reference/configuration.md describes each setting under auth.oauth2.
 type Options struct {
 	// ResourceServer is the first one. It may be left empty if there are Others.
 	ResourceServer

@@ -12,7 +12,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Report is the result of a run. Its JSON field names are stable; see docs/brokerctl.md.
+// Report is the result of a run. Its JSON field names are stable; see docs/load-generator.md.
 type Report struct {
 	Started     time.Time     `json:"started"`
 	Elapsed     float64       `json:"elapsed_s"`   // without warm-up

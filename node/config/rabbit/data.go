@@ -35,7 +35,7 @@ func (t *translator) mnesia() (base, node string) {
 // dataDir returns a directory inside whichever of RabbitMQ's directories may be a volume. If it
 // can, it leaves the node name out: a container that is created again often has another host name.
 // The nodes of a configured cluster have fixed names and may share a volume, so each gets its own.
-// docs/members.md has the rules.
+// docs/data-directories.md has the rules.
 func (t *translator) dataDir(clustered bool) string {
 	base, node := t.mnesia()
 	shared, named := filepath.Join(base, ownDir), filepath.Join(node, ownDir)

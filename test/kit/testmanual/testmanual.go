@@ -16,7 +16,7 @@ import (
 func Pages(t testing.TB, tree fs.FS) map[string]string {
 	t.Helper()
 	pages := map[string]string{}
-	for _, pattern := range []string{"*.md", "docs/*.md", "examples/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/reference/*.md", "examples/*.md"} {
 		names, _ := fs.Glob(tree, pattern) // the pattern is valid
 		for _, name := range names {
 			text, err := fs.ReadFile(tree, name)
