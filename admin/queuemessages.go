@@ -36,11 +36,11 @@ func bounds(count, fallback, mostCount, body, mostBody uint32) (n int, limit int
 	return int(cmp.Or(count, fallback)), int(cmp.Or(body, defaultBody)), nil
 }
 
-func messageOf(r *block.Record, offset uint64, lane uint8, redelivered bool, failures uint32, limit int) *adminv1.Message {
+func messageOf(r *block.Record, offset uint64, priority uint8, redelivered bool, failures uint32, limit int) *adminv1.Message {
 	return &adminv1.Message{
 		Exchange: text(string(r.Exchange)), RoutingKey: text(string(r.RoutingKey)), Properties: propertiesOf(r.Properties),
 		Body: append([]byte(nil), r.Body[:min(len(r.Body), limit)]...), BodySize: uint64(len(r.Body)), Redelivered: redelivered,
-		Offset: offset, Priority: uint32(lane), Enqueued: timeOf(r.Arrived), Expires: timeOf(r.Deadline),
+		Offset: offset, Priority: uint32(priority), Enqueued: timeOf(r.Arrived), Expires: timeOf(r.Deadline),
 		DeliveryCount: failures,
 	}
 }

@@ -23,12 +23,12 @@ const (
 )
 
 // publishBuffer keeps a connection's messages while a quota, a full queue or a nearly full disk holds
-// them back. They pass the quotas and the disks in one line, and then wait in a lane if their queue
+// them back. They pass the quotas and the disks in one line, and then wait in a queue buffer if their queue
 // blocks publishers. A connection gets a publishBuffer when it first meets any of these, and a
 // goroutine runs only while something waits.
 type publishBuffer struct {
 	c      *Conn
-	weight atomic.Int64  // bytes of memory in line and lanes; changed under mu
+	weight atomic.Int64  // bytes of memory in line and queue buffers; changed under mu
 	forced chan struct{} // closed when the messages must pass all quotas and full queues
 	force  func()        // closes forced
 	final  chan struct{} // closed, after forced, when they cannot wait for the disks either
@@ -49,12 +49,12 @@ type publishBuffer struct {
 	serving bool           // serve runs
 
 	// mu guards the rest. Only piles.mu is taken under it.
-	mu       sync.Mutex
-	wait     quota.Wait       // of line[0]
-	lanes    map[uint64]*lane // by queue ID
-	asking   int              // lanes that are not full
-	owners   map[*Publisher]heldBy
-	progress chan struct{} // closed at the next change; nil while no goroutine waits
+	mu           sync.Mutex
+	wait         quota.Wait              // of line[0]
+	queueBuffers map[uint64]*queueBuffer // by queue ID
+	asking       int                     // queue buffers that are not full
+	owners       map[*Publisher]heldBy
+	progress     chan struct{} // closed at the next change; nil while no goroutine waits
 
 	telling sync.Mutex // guards blocks and mute, and orders the calls of Client.Blocked
 	blocks  [2]string  // reasons, at byQuota and byQueue
@@ -92,7 +92,7 @@ type heldBlock struct {
 // ensurePublishBuffer returns the connection's publishBuffer, which it creates if needed.
 func (c *Conn) ensurePublishBuffer() *publishBuffer {
 	if c.publishBuffer.Load() == nil {
-		h := &publishBuffer{c: c, forced: make(chan struct{}), lanes: make(map[uint64]*lane), owners: make(map[*Publisher]heldBy)}
+		h := &publishBuffer{c: c, forced: make(chan struct{}), queueBuffers: make(map[uint64]*queueBuffer), owners: make(map[*Publisher]heldBy)}
 		h.force = sync.OnceFunc(func() { close(h.forced) })
 		h.final, h.detached = make(chan struct{}), make(chan struct{})
 		h.claim = c.srv.rations.disk.Claim(diskroom.Demand{})

@@ -73,7 +73,7 @@ func (h *publishBuffer) pass(k *parcel) quota.Wait {
 			return quota.Wait{Over: again, Reason: lowOnDisk, Blocked: blocked}
 		}
 		switch {
-		case h.enterLane(b): // which claims the room again, when the queue has some too
+		case h.holdForQueue(b): // which claims the room again, when the queue has some too
 			h.claim.Withdraw()
 		case again != nil:
 			h.claim.Withdraw()
@@ -101,7 +101,7 @@ func (h *publishBuffer) sendWhenRoom(b heldBlock, cancel <-chan struct{}, giveUp
 	return true
 }
 
-// sendInTurn sends a block of a lane.
+// sendInTurn sends a block of a queue buffer.
 func (h *publishBuffer) sendInTurn(b heldBlock) {
 	if !h.sendWhenRoom(b, h.final, nil) {
 		h.sendLast(b)

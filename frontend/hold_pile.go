@@ -270,8 +270,8 @@ func (h *publishBuffer) linger(stopping <-chan struct{}) {
 	serving := func() bool { return !srv.Refusing() && h.clusterServes() }
 	for s := h.state(); h.weight.Load() > 0 && !h.isForced() && serving(); s = h.state() {
 		at := h.c.atQuotas()
-		if s.lane != 0 {
-			at = obstacle{queue: s.lane}
+		if s.queueID != 0 {
+			at = obstacle{queue: s.queueID}
 		}
 		h.pileUp(at, closedWeight)
 		select {

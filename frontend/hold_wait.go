@@ -27,7 +27,7 @@ const (
 type holdState struct {
 	wait     quota.Wait
 	full     *routing.Queue // one of the full queues, or nil
-	lane     uint64         // the ID of full, or else of any queue with a lane, or 0
+	queueID  uint64         // the ID of full, or else of any queue with a queue buffer, or 0
 	asking   bool
 	progress <-chan struct{}
 }
@@ -39,11 +39,11 @@ func (h *publishBuffer) state() holdState {
 		h.progress = make(chan struct{})
 	}
 	s := holdState{wait: h.wait, asking: h.asking > 0, progress: h.progress}
-	for id, l := range h.lanes {
-		if s.lane = id; l.full {
+	for id, l := range h.queueBuffers {
+		if s.queueID = id; l.full {
 			s.full = l.to
 		}
-		if l.full || len(h.lanes) == h.asking {
+		if l.full || len(h.queueBuffers) == h.asking {
 			break
 		}
 	}
@@ -96,9 +96,9 @@ func (h *publishBuffer) awaitWeight(limit func(holdState) int64) {
 	}
 }
 
-// awaitLanes lets messages reach queues that are not full before the client's next request. It also
+// awaitQueueBuffers lets messages reach queues that are not full before the client's next request. It also
 // bounds what a single read can add to the weight, by fanning out.
-func (h *publishBuffer) awaitLanes(p *Publisher) {
+func (h *publishBuffer) awaitQueueBuffers(p *Publisher) {
 	s, most := h.state(), 2*int64(max(h.c.opts.InflightBytes, blockedAhead))
 	if !s.asking && h.weight.Load() <= most {
 		return
@@ -110,7 +110,7 @@ func (h *publishBuffer) awaitLanes(p *Publisher) {
 		case <-s.progress:
 		case <-late: // there is no leader
 			h.mu.Lock()
-			for _, l := range h.lanes {
+			for _, l := range h.queueBuffers {
 				h.setFull(l)
 			}
 			h.mu.Unlock()

@@ -10,7 +10,7 @@ func (p *Publisher) flush(inline bool) {
 		return
 	}
 	if h := p.c.publishBuffer.Load(); h != nil && h.weight.Load() > 0 {
-		h.awaitLanes(p)
+		h.awaitQueueBuffers(p)
 	}
 	if p.c.flow.full() {
 		p.suspend() // the peer's heartbeats wait in the socket

@@ -49,9 +49,9 @@ func (t *transfer) wouldDelete(ctx context.Context) bool {
 		return false
 	}
 	s := t.look()
-	now, err := t.r.pool.count(ctx, t.lane(there), t.origin)
+	now, err := t.r.pool.count(ctx, t.connKey(there), t.origin)
 	if err == nil && now.ready > 0 && now.consumers > s.own(there) && tasks.Sleep(ctx, tick) { // a closed consumer counts for a moment
-		now, err = t.r.pool.count(ctx, t.lane(there), t.origin)
+		now, err = t.r.pool.count(ctx, t.connKey(there), t.origin)
 	}
 	last := now.ready > 0 && now.consumers <= s.own(there)
 	if err == nil {
@@ -79,7 +79,7 @@ func (t *transfer) release(ctx context.Context) {
 		t.change(func(s *pairState) { s.pinned = false })
 	}
 	if loss := lostBacklog(t.name); t.began.anchors() && t.r.losses.pending(loss) {
-		if now, err := t.r.pool.count(ctx, t.lane(there), t.origin); err == nil && now.consumers > 0 {
+		if now, err := t.r.pool.count(ctx, t.connKey(there), t.origin); err == nil && now.consumers > 0 {
 			t.r.losses.avert(loss)
 		} else {
 			t.r.lose(loss)
@@ -98,13 +98,13 @@ type fetcher struct {
 }
 
 func (c *conduit) attachFetcher(ctx context.Context, q *queueInfo, window int64) error {
-	in := c.readingLane(c.lane(c.from), q)
+	in := c.readingConnKey(c.connKey(c.from), q)
 	getter, err := with(ctx, c.r.pool, in, func(conn link.Conn) (link.Getter, error) { return link.OpenGetter(ctx, conn, q.Queue) })
 	if err != nil {
 		return err
 	}
 	c.source = &fetcher{Getter: getter, window: window, idle: tasks.Backoff{First: 5 * time.Millisecond, Last: tick},
-		ready: func(ctx context.Context) (counts, error) { return c.r.pool.count(ctx, c.lane(c.from), q) }}
+		ready: func(ctx context.Context) (counts, error) { return c.r.pool.count(ctx, c.connKey(c.from), q) }}
 	c.change(func(s *pairState) { s.fetching[c.from], s.problems[c.worker] = true, nil })
 	return nil
 }

@@ -93,7 +93,7 @@ func (s *Service) refusalOf(ctx context.Context, p *backPlan) error {
 	if len(sp.VHosts) == 0 {
 		return nil
 	}
-	c, err := s.dial(ctx, sp, lane{side: there, vhost: sp.VHosts[0]}, sp.uris(sp.VHosts[0], sp.AMQP...))
+	c, err := s.dial(ctx, sp, connKey{side: there, vhost: sp.VHosts[0]}, sp.uris(sp.VHosts[0], sp.AMQP...))
 	if err == nil {
 		c.Close()
 		return nil

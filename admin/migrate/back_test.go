@@ -121,7 +121,7 @@ func TestReturnExchangesOutlastAnAbort(t *testing.T) {
 	t.Parallel()
 	for phase, deletions := range map[adminv1.MigrationPhase]int{aborted: 0, finished: 1} {
 		p, conn := &pool{spec: &spec{Phase: phase, VHosts: []string{"/"}}}, new(recordingConn)
-		p.slots.Store(lane{side: there, vhost: "/"}, newSlot(conn))
+		p.slots.Store(connKey{side: there, vhost: "/"}, newSlot(conn))
 		testmust.Succeed(t, p.deleteOwn(t.Context(), there, &survey{exchanges: map[name]*wire.ExchangeDeclare{{"/", ownPrefix + "1"}: {}}}))
 		if len(conn.calls) != deletions {
 			t.Errorf("%s: sent %v, want %d deletions", phase, conn.calls, deletions)

@@ -55,7 +55,7 @@ func (c *conduit) openSink(ctx context.Context, address string) (err error) {
 		return nil
 	}
 	c.closeSink()
-	out := c.lane(c.from.other())
+	out := c.connKey(c.from.other())
 	out.use, out.amqp10, c.sinkAddress = publishing, address != "", address
 	c.sink, err = with(ctx, c.r.pool, out, func(conn link.Conn) (link.Sink, error) { return link.SinkAt(ctx, conn, address) })
 	c.change(func(s *pairState) { s.sinks[c.worker] = c.sink })
@@ -73,7 +73,7 @@ func (c *conduit) closeSink() {
 // attach replaces the consumer, and so requeues what the former one has not acknowledged.
 func (c *conduit) attach(ctx context.Context, amqp10 bool, q *queueInfo, window int64, args wire.Table) error {
 	c.detach()
-	in := c.lane(c.from)
+	in := c.connKey(c.from)
 	in.amqp10 = amqp10
 	source, err := c.consume(ctx, in, q, window, args)
 	if err == nil {
@@ -101,13 +101,13 @@ func (c *conduit) close() {
 }
 
 // consume starts a consumer. RabbitMQ serves a stream only on a node that has a replica of it.
-func (p *pair) consume(ctx context.Context, in lane, q *queueInfo, window int64, args wire.Table) (source link.Source, err error) {
+func (p *pair) consume(ctx context.Context, in connKey, q *queueInfo, window int64, args wire.Table) (source link.Source, err error) {
 	var nodes []string
 	if q.stream() {
 		nodes = p.r.spec.reachable(q.replicas)
 	}
 	for _, in.node = range append(nodes, "") {
-		source, err = with(ctx, p.r.pool, p.readingLane(in, q), func(conn link.Conn) (link.Source, error) {
+		source, err = with(ctx, p.r.pool, p.readingConnKey(in, q), func(conn link.Conn) (link.Source, error) {
 			return conn.Source(ctx, link.Subscription{Queue: q.Queue, Tag: p.r.spec.ID, Prefetch: uint16(window), Arguments: args})
 		})
 		if err == nil || link.Crashed(err) {
@@ -237,7 +237,7 @@ func (c *conduit) redirectReplies(ctx context.Context, m *link.Message, declared
 			return nil
 		}
 		if !declared[target] {
-			if _, err := c.r.pool.call(ctx, c.lane(c.from.other()), standIn); err != nil {
+			if _, err := c.r.pool.call(ctx, c.connKey(c.from.other()), standIn); err != nil {
 				return fmt.Errorf("declaring a stand-in for the reply queue '%s': %w", target, err)
 			}
 		}
@@ -258,7 +258,7 @@ func (c *conduit) isPrivate(ctx context.Context, queue string) bool {
 		return q != nil && q.private()
 	}
 	// A client often sends its request before a survey has seen its queue.
-	_, err := c.r.pool.call(ctx, c.lane(there), &wire.QueueDeclare{Queue: queue, Passive: true})
+	_, err := c.r.pool.call(ctx, c.connKey(there), &wire.QueueDeclare{Queue: queue, Passive: true})
 	if link.HasCode(err, wire.NotFound) {
 		c.gone = queue
 	}

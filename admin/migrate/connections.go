@@ -19,28 +19,28 @@ import (
 )
 
 const (
-	// pairsPerLane bounds the pairs that share a connection, and so hold each other up.
-	pairsPerLane = 100
-	// maxSpills bounds the further connections of a lane. A pair may hold two of a lane's channels.
-	maxSpills = 2 * pairsPerLane
+	// pairsPerConn bounds the pairs that share a connection, and so hold each other up.
+	pairsPerConn = 100
+	// maxSpills bounds the further connections of a connection key. A pair may hold two of a connection key's channels.
+	maxSpills = 2 * pairsPerConn
 	// A call that has waited for callPatience behind another one, which may concern a queue whose node
 	// has just failed, tries the next of callSpills further connections.
 	callPatience = time.Second
 	callSpills   = 7
 )
 
-// lane identifies a connection.
-type lane struct {
+// connKey identifies a connection.
+type connKey struct {
 	side   side
 	vhost  string
 	number int // 0 for declarations, whose errors can end a connection
 	use    use
 	amqp10 bool
 	node   string // of RabbitMQ; empty for any
-	queue  string // of the only pair that uses it, or empty; see readingLane
+	queue  string // of the only pair that uses it, or empty; see readingConnKey
 	// streamPort is that of a connection of the stream protocol, and otherwise 0.
 	streamPort int
-	spill      int // counts the connections of the lane that were full or busy
+	spill      int // counts the connections of the connection key that were full or busy
 }
 
 // use separates traffic that could block other traffic. RabbitMQ stops reading a publishing
@@ -58,7 +58,7 @@ const (
 type pool struct {
 	service   *Service
 	spec      *spec
-	slots     sync.Map // lane to *slot
+	slots     sync.Map // connection key to *slot
 	addresses sync.Map // this end's addresses of the connections
 	// preferred is the index of the address of RabbitMQ that was last reached; see dial.
 	preferred atomic.Int32
@@ -73,7 +73,7 @@ type slot struct {
 
 func newSlot(c link.Conn) *slot { return &slot{conn: c, calling: make(chan struct{}, 1)} }
 
-func (p *pool) slot(l lane) *slot {
+func (p *pool) slot(l connKey) *slot {
 	found, ok := p.slots.Load(l)
 	if !ok {
 		found, _ = p.slots.LoadOrStore(l, newSlot(nil))
@@ -81,8 +81,8 @@ func (p *pool) slot(l lane) *slot {
 	return found.(*slot)
 }
 
-// with calls f with the first connection of the lane that has a channel left for it.
-func with[T any](ctx context.Context, p *pool, l lane, f func(link.Conn) (T, error)) (result T, _ error) {
+// with calls f with the first connection of the connection key that has a channel left for it.
+func with[T any](ctx context.Context, p *pool, l connKey, f func(link.Conn) (T, error)) (result T, _ error) {
 	for ; ; l.spill++ {
 		c, err := p.get(ctx, l)
 		if err == nil {
@@ -94,7 +94,7 @@ func with[T any](ctx context.Context, p *pool, l lane, f func(link.Conn) (T, err
 	}
 }
 
-func (p *pool) get(ctx context.Context, l lane) (_ link.Conn, err error) {
+func (p *pool) get(ctx context.Context, l connKey) (_ link.Conn, err error) {
 	s := p.slot(l)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +120,7 @@ func (p *pool) owns(c *adminv1.MigrationClient) bool {
 }
 
 // call sends methods in order until one fails.
-func (p *pool) call(ctx context.Context, l lane, methods ...wire.Method) (answer wire.Method, err error) {
+func (p *pool) call(ctx context.Context, l connKey, methods ...wire.Method) (answer wire.Method, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for {
@@ -149,7 +149,7 @@ var errDown = errors.New("the queue is unavailable: its node, or the majority of
 type counts struct{ ready, consumers int64 }
 
 // count asks a queue, which also renews its lease if it expires.
-func (p *pool) count(ctx context.Context, l lane, q *queueInfo) (counts, error) {
+func (p *pool) count(ctx context.Context, l connKey, q *queueInfo) (counts, error) {
 	if q.Exclusive { // it answers only its own connection
 		return counts{q.ready, 1}, nil
 	}
@@ -174,7 +174,7 @@ func (p *pool) count(ctx context.Context, l lane, q *queueInfo) (counts, error) 
 }
 
 // drop ends a connection that nobody uses.
-func (p *pool) drop(l lane) {
+func (p *pool) drop(l connKey) {
 	if s, ok := p.slots.LoadAndDelete(l); ok && s.(*slot).conn != nil {
 		p.addresses.Delete(link.LocalAddress(s.(*slot).conn))
 		s.(*slot).conn.Close()
@@ -202,7 +202,7 @@ func (s *Service) handle(ctx context.Context, n name) (queue.Handle, error) {
 
 // dial tries the operator's addresses and then those of RabbitMQ's nodes, beginning where it last
 // succeeded.
-func (p *pool) dial(ctx context.Context, l lane) (link.Conn, error) {
+func (p *pool) dial(ctx context.Context, l connKey) (link.Conn, error) {
 	sp := p.spec
 	if l.side == here {
 		return p.service.dial(ctx, sp, l, []link.URI{link.LocalURI(l.vhost)})
@@ -226,7 +226,7 @@ func (p *pool) dial(ctx context.Context, l lane) (link.Conn, error) {
 	return nil, failure
 }
 
-func (s *Service) dial(ctx context.Context, sp *spec, l lane, uris []link.URI) (link.Conn, error) {
+func (s *Service) dial(ctx context.Context, sp *spec, l connKey, uris []link.URI) (link.Conn, error) {
 	c, err := s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: l.vhost, AMQP10: l.amqp10, StreamPort: l.streamPort,
 		Author: meta.Author{Name: sp.ID, Administrator: true}, Authorities: sp.authorities(), Unthrottled: sp.Phase == aborting})
 	if err != nil || l.side == here {

@@ -208,16 +208,16 @@ func (a *approach) pausedByCrashes() bool {
 func (t *transfer) awaitCount(ctx context.Context, met func(counts) bool) counts {
 	pauses := tasks.Backoff{First: time.Millisecond, Last: roomPause}
 	for begin := time.Now(); ; {
-		now, err := t.r.pool.count(ctx, t.lane(there), t.origin)
+		now, err := t.r.pool.count(ctx, t.connKey(there), t.origin)
 		if err != nil || met(now) || time.Since(begin) > restPause || !pauses.Wait(ctx) {
 			return now
 		}
 	}
 }
 
-// readingLane returns the connection for a consumer of q. A crash ends all consumers of a connection,
+// readingConnKey returns the connection for a consumer of q. A crash ends all consumers of a connection,
 // so a pair has its own if it has met one, or if one could cost it messages.
-func (p *pair) readingLane(in lane, q *queueInfo) lane {
+func (p *pair) readingConnKey(in connKey, q *queueInfo) connKey {
 	in.use = consuming
 	if in.side == here || !native10(p.r.spec.Version) {
 		return in
@@ -225,8 +225,8 @@ func (p *pair) readingLane(in lane, q *queueInfo) lane {
 	fragile := (q.countsReturns() && q.deliveryLimit <= roundCost) || (q.AutoDelete && q.singleActive())
 	if fragile || p.crash != nil {
 		in.queue = p.Name
-		if !slices.Contains(p.ownLanes, in) {
-			p.ownLanes = append(p.ownLanes, in)
+		if !slices.Contains(p.ownConns, in) {
+			p.ownConns = append(p.ownConns, in)
 		}
 	}
 	return in
@@ -234,9 +234,9 @@ func (p *pair) readingLane(in lane, q *queueInfo) lane {
 
 // leaveRabbit frees what the pair needs only while it reads there.
 func (p *pair) leaveRabbit() {
-	for _, l := range p.ownLanes {
+	for _, l := range p.ownConns {
 		p.r.pool.drop(l)
 	}
-	p.ownLanes = nil
+	p.ownConns = nil
 	p.change(func(s *pairState) { s.wear.reserved = tally{} })
 }

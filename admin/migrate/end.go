@@ -142,7 +142,7 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 	}
 	at := r.spec.leaving()
 	var checks errgroup.Group
-	checks.SetLimit(pairsPerLane) // that of a stream takes idlePause
+	checks.SetLimit(pairsPerConn) // that of a stream takes idlePause
 	for n, q := range r.surveys[at].queues {
 		if p := r.pairs[n]; r.spec.chosen(n.VHost) && !r.foreign(n) {
 			checks.Go(func() error {
@@ -190,7 +190,7 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 }
 
 func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
-	now, err := p.r.pool.count(ctx, p.lane(at), q)
+	now, err := p.r.pool.count(ctx, p.connKey(at), q)
 	switch {
 	case q.AutoDelete && link.HasCode(err, wire.NotFound):
 		return nil
@@ -211,7 +211,7 @@ func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
 func (p *pair) checkLed(ctx context.Context, q *queueInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	source, err := p.consume(ctx, p.lane(there), q, 1, nil)
+	source, err := p.consume(ctx, p.connKey(there), q, 1, nil)
 	if err != nil {
 		return err
 	}
@@ -251,7 +251,7 @@ func (s *Service) cleanUp(ctx context.Context, sp *spec, api *management) error 
 func (p *pool) deleteOwn(ctx context.Context, at side, v *survey) (err error) {
 	remove := func(n name, m wire.Method) {
 		if err == nil && isOwn(n.Name) && p.spec.chosen(n.VHost) {
-			_, err = p.call(ctx, lane{side: at, vhost: n.VHost}, m)
+			_, err = p.call(ctx, connKey{side: at, vhost: n.VHost}, m)
 		}
 	}
 	for n, q := range v.queues {

@@ -85,7 +85,7 @@ func TestRefusalsAreWaitedOutWithOneRepeat(t *testing.T) {
 		r, sink := new(Service).newRunner(&spec{}), &closingSink{refuses: 3, until: time.Now().Add(2 * time.Minute)}
 		c := &conduit{pair: r.pair(name{"/", "q"}), from: there, destination: &queueInfo{}, sink: sink}
 		conn := &recordingConn{until: time.Now().Add(time.Minute)}
-		r.pool.slots.Store(c.lane(here), newSlot(conn))
+		r.pool.slots.Store(c.connKey(here), newSlot(conn))
 		r.remote.Store(&survey{queues: map[name]*queueInfo{{"/", "replies"}: {QueueDeclare: wire.QueueDeclare{Exclusive: true}}}})
 		var batch []link.Message
 		for tag := range uint64(4) {
@@ -139,7 +139,7 @@ func TestTransientBindingsAreCopiedAgainAfterAnOutage(t *testing.T) {
 	}
 	bound.queues[name{"/", "q"}].Durable = true
 	r, conn := new(Service).newRunner(&spec{Phase: running, VHosts: []string{"/"}}), new(recordingConn)
-	r.pool.slots.Store(lane{side: there, vhost: "/"}, newSlot(conn))
+	r.pool.slots.Store(connKey{side: there, vhost: "/"}, newSlot(conn))
 	r.surveys = [2]*survey{bound, bound}
 	r.mirror(t.Context())
 	if r.survey(t.Context(), failing(t, http.StatusBadGateway)) == nil {

@@ -65,7 +65,7 @@ func (d *desertion) judge(ctx context.Context) cluster.Verdict {
 // deleteThere deletes the queue at RabbitMQ if the last consumer of the pair was here, and reports
 // whether it is gone.
 func (d *desertion) deleteThere(ctx context.Context, sp *spec) bool {
-	conns, l := &pool{service: d.Service, spec: sp}, lane{side: there, vhost: d.VHost}
+	conns, l := &pool{service: d.Service, spec: sp}, connKey{side: there, vhost: d.VHost}
 	defer conns.close()
 	now, err := conns.count(ctx, l, &queueInfo{QueueDeclare: wire.QueueDeclare{Queue: d.Name}})
 	if d.usedThere = err != nil || now.consumers > 0; d.usedThere {

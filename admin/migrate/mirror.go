@@ -182,7 +182,7 @@ func (m *mirroring) has(at side, id objectID) bool {
 func (m *mirroring) declare(ctx context.Context, at side, id objectID, kind string, n name, method wire.Method) bool {
 	f := m.runner.failures[id]
 	if time.Since(f.at) > copyRetry {
-		_, err := m.pool.call(ctx, lane{side: at, vhost: n.VHost}, method)
+		_, err := m.pool.call(ctx, connKey{side: at, vhost: n.VHost}, method)
 		if err == nil {
 			m.next[id], m.created[id] = false, true
 			return true
@@ -215,13 +215,13 @@ func (m *mirroring) copyQueues(ctx context.Context, from side) {
 			// A stand-in for replies can be younger than the survey of its original, so it gets
 			// a second pass. After an error, the next pass or the lease deletes it.
 			if m.orphans[n] = other == nil || !other.private(); m.orphans[n] && m.runner.orphans[n] {
-				_, _ = m.pool.call(ctx, lane{side: from, vhost: n.VHost}, &wire.QueueDelete{Queue: q.Queue})
+				_, _ = m.pool.call(ctx, connKey{side: from, vhost: n.VHost}, &wire.QueueDelete{Queue: q.Queue})
 			}
 		case other != nil:
 			if from == there && other.expires && !other.standIn() {
 				// The queue must keep its bindings here while it is in use there. A queue that
 				// does not answer does not expire either.
-				_, _ = m.pool.count(ctx, lane{side: here, vhost: n.VHost}, other)
+				_, _ = m.pool.count(ctx, connKey{side: here, vhost: n.VHost}, other)
 			}
 		case q.private():
 			if declare := standInFor(n.Name, to); bound[n] && declare != nil {
@@ -254,7 +254,7 @@ func (m *mirroring) needed(ctx context.Context, at side, n name, q *queueInfo) b
 		return false
 	}
 	// The other queue went away by itself, but this one still has a consumer to serve.
-	now, err := m.pool.count(ctx, lane{side: at, vhost: n.VHost}, q)
+	now, err := m.pool.count(ctx, connKey{side: at, vhost: n.VHost}, q)
 	return err == nil && now.consumers > 0
 }
 
@@ -311,7 +311,7 @@ func (m *mirroring) copyBindings(ctx context.Context, from side) {
 		case q == nil || !m.has(to, queueID(n)):
 		case other != nil && other.down && !old: // the binding stays new until the queue is back
 		case q.standIn(): // the original has lost this binding; the next pass repeats a failed unbind
-			_, _ = m.pool.call(ctx, lane{side: from, vhost: b.vhost},
+			_, _ = m.pool.call(ctx, connKey{side: from, vhost: b.vhost},
 				&wire.QueueUnbind{Queue: q.Queue, Exchange: b.source, RoutingKey: b.key, Arguments: b.arguments})
 		case other != nil && (other.private() || q.private() != other.standIn()): // unrelated queues of one name
 		case q.private():

@@ -21,7 +21,7 @@ const (
 type pair struct {
 	r *runner
 	name
-	number int              // of its lanes
+	number int              // of its connections
 	moved  [2]atomic.Uint64 // messages that have left each side
 
 	// The pair's goroutine owns these.
@@ -30,7 +30,7 @@ type pair struct {
 	misses        int       // second readings in a row that have moved nothing
 	pulled        time.Time // when the last transfer from RabbitMQ ended
 	sawExpiration bool      // in a message at RabbitMQ
-	ownLanes      []lane
+	ownConns      []connKey
 	approach
 	kinds
 	streamReading
@@ -79,7 +79,7 @@ func (p *pair) change(f func(*pairState)) {
 
 func (p *pair) busy() bool { return p.look().working != [2]bool{} }
 
-func (p *pair) lane(at side) lane { return lane{side: at, vhost: p.VHost, number: p.number} }
+func (p *pair) connKey(at side) connKey { return connKey{side: at, vhost: p.VHost, number: p.number} }
 
 func (p *pair) update(queues [2]*queueInfo) {
 	p.change(func(s *pairState) {

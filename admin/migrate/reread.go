@@ -105,10 +105,10 @@ func (t *transfer) prepareRereading(ctx context.Context) (err error) {
 	if !t.mayReread(&t.began) || !(t.origin.AutoDelete || t.seeksSample() || t.expects10()) {
 		return nil
 	}
-	in := t.lane(there)
+	in := t.connKey(there)
 	in.use, in.amqp10 = pinning, true
 	if !t.origin.AutoDelete {
-		in = t.readingLane(in, t.origin)
+		in = t.readingConnKey(in, t.origin)
 	}
 	t.pin, err = with(ctx, t.r.pool, in, func(conn link.Conn) (link.Source, error) {
 		if !t.origin.AutoDelete {
@@ -359,7 +359,7 @@ func (t *transfer) readAgain(ctx context.Context, n int64) error {
 		t.requeue(ctx, n)
 		return t.read(ctx, !t.amqp10, n)
 	}
-	before, err := t.r.pool.count(ctx, t.lane(there), t.origin)
+	before, err := t.r.pool.count(ctx, t.connKey(there), t.origin)
 	if err != nil {
 		return err
 	}
@@ -388,7 +388,7 @@ func (t *transfer) requeue(ctx context.Context, n int64) {
 		t.detach()
 		return
 	}
-	before, err := t.r.pool.count(ctx, t.lane(there), t.origin)
+	before, err := t.r.pool.count(ctx, t.connKey(there), t.origin)
 	t.detach()
 	if err == nil { // continues meets an error again
 		t.awaitCount(ctx, func(now counts) bool { return now.ready >= before.ready+n })

@@ -60,7 +60,7 @@ func TestEndComparesTheTopologies(t *testing.T) {
 			{"/", "deleted"}: durable(), {"/", "transient"}: {}, {"other", "unchosen"}: durable()},
 		bindings: []binding{{vhost: "/", source: "x", destination: "both", key: "k"}, {vhost: "/", source: "x", destination: "refused"}}}
 	r, conn := newService(t).newRunner(&spec{Phase: finishing, VHosts: []string{"/"}}), &recordingConn{until: time.Now().Add(time.Hour)}
-	r.pool.slots.Store(lane{side: here, vhost: "/"}, newSlot(conn))
+	r.pool.slots.Store(connKey{side: here, vhost: "/"}, newSlot(conn))
 	r.spec.omit(queueID(name{"/", "announced"}))
 	r.seen = seen{queueID(name{"/", "deleted"}): false, queueID(name{"/", "transient"}): false}
 	r.surveys = [2]*survey{there: left, here: {exchanges: exchanges, queues: map[name]*queueInfo{{"/", "both"}: durable()}}}
@@ -84,7 +84,7 @@ func TestStreamThatRabbitMQHasLostIsCopiedAgain(t *testing.T) {
 		Arguments: wire.Table{{Name: "x-queue-type", Value: wire.String(meta.TypeStream)}}})
 	testmust.Succeed(t, err)
 	r, conn := s.newRunner(&spec{Phase: aborting, VHosts: []string{"/"}}), new(recordingConn)
-	r.pool.slots.Store(lane{side: there, vhost: "/"}, newSlot(conn))
+	r.pool.slots.Store(connKey{side: there, vhost: "/"}, newSlot(conn))
 	r.seen = seen{queueID(n): false}
 	r.surveys = [2]*survey{there: {}, here: {queues: map[name]*queueInfo{n: {kind: meta.TypeStream, messages: 5}}}}
 	r.match()

@@ -38,7 +38,7 @@ func (c *conduit) declareReturns(ctx context.Context) error {
 		}
 		x := &wire.ExchangeDeclare{Exchange: c.returns[original], Type: "fanout", Durable: true, AutoDelete: true,
 			Arguments: wire.Table{{Name: headerExchange, Value: wire.String(original)}}}
-		if _, err := c.r.pool.call(ctx, c.lane(there), x, &wire.QueueBind{Queue: c.destination.Queue, Exchange: x.Exchange}); err != nil {
+		if _, err := c.r.pool.call(ctx, c.connKey(there), x, &wire.QueueBind{Queue: c.destination.Queue, Exchange: x.Exchange}); err != nil {
 			return err
 		}
 	}
@@ -58,7 +58,7 @@ func (p *pool) redirectReturns(ctx context.Context, remote *survey) error {
 		if original == nil || original.Internal || !mirrored(stands.Str) {
 			continue
 		}
-		if _, err := p.call(ctx, lane{side: there, vhost: b.vhost},
+		if _, err := p.call(ctx, connKey{side: there, vhost: b.vhost},
 			&wire.ExchangeBind{Source: b.source, Destination: stands.Str},
 			&wire.QueueUnbind{Exchange: b.source, Queue: b.destination}); err != nil {
 			return err

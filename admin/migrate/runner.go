@@ -42,16 +42,16 @@ type runner struct {
 	extended  map[name]bool // see extendRights
 	workers   sync.WaitGroup
 
-	surveys  [2]*survey // nil before the first one
-	surveyed time.Time
-	failure  error // of the last survey
-	pairs    map[name]*pair
-	lanes    map[string][]int   // the number of pairs on each lane from 1, by vhost
-	senders  map[string]*sender // by connection
-	seen     seen
-	failures map[objectID]failure
-	orphans  map[name]bool // stand-ins whose original was missing
-	reviewed struct {      // what the holds rest on
+	surveys    [2]*survey // nil before the first one
+	surveyed   time.Time
+	failure    error // of the last survey
+	pairs      map[name]*pair
+	pairCounts map[string][]int   // the number of pairs on each connection key from 1, by vhost
+	senders    map[string]*sender // by connection
+	seen       seen
+	failures   map[objectID]failure
+	orphans    map[name]bool // stand-ins whose original was missing
+	reviewed   struct {      // what the holds rest on
 		there *survey
 		here  *meta.State
 	}
@@ -63,7 +63,7 @@ type runner struct {
 }
 
 func (s *Service) newRunner(sp *spec) *runner {
-	return &runner{Service: s, spec: sp, pool: &pool{service: s, spec: sp}, pairs: make(map[name]*pair), lanes: make(map[string][]int),
+	return &runner{Service: s, spec: sp, pool: &pool{service: s, spec: sp}, pairs: make(map[name]*pair), pairCounts: make(map[string][]int),
 		extended: make(map[name]bool)}
 }
 
@@ -177,7 +177,7 @@ func (r *runner) match() {
 	for n, p := range r.pairs {
 		queues := [2]*queueInfo{r.surveys[there].queues[n], r.surveys[here].queues[n]}
 		if p.update(queues); queues == [2]*queueInfo{} && !p.busy() {
-			r.lanes[n.VHost][p.number-1]--
+			r.pairCounts[n.VHost][p.number-1]--
 			delete(r.pairs, n)
 		}
 	}
@@ -186,15 +186,15 @@ func (r *runner) match() {
 // pair finds or adds a pair.
 func (r *runner) pair(n name) *pair {
 	if r.pairs[n] == nil {
-		lanes, i := r.lanes[n.VHost], 0
-		for i < len(lanes) && lanes[i] == pairsPerLane {
+		pairCounts, i := r.pairCounts[n.VHost], 0
+		for i < len(pairCounts) && pairCounts[i] == pairsPerConn {
 			i++
 		}
-		if i == len(lanes) {
-			lanes = append(lanes, 0)
+		if i == len(pairCounts) {
+			pairCounts = append(pairCounts, 0)
 		}
-		lanes[i]++
-		r.lanes[n.VHost], r.pairs[n] = lanes, &pair{r: r, name: n, number: i + 1}
+		pairCounts[i]++
+		r.pairCounts[n.VHost], r.pairs[n] = pairCounts, &pair{r: r, name: n, number: i + 1}
 	}
 	return r.pairs[n]
 }

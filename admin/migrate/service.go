@@ -215,7 +215,7 @@ func (s *Service) gainAccess(ctx context.Context, p *plan, api *management, inUs
 		p.note("the migration stores and uses the login of '%s', because RabbitMQ accepts no new user: %v", api.login.User, failure)
 	}
 	for _, vhost := range sp.VHosts {
-		c, err := s.dial(ctx, sp, lane{side: there, vhost: vhost}, sp.uris(vhost, sp.AMQP...))
+		c, err := s.dial(ctx, sp, connKey{side: there, vhost: vhost}, sp.uris(vhost, sp.AMQP...))
 		if err != nil {
 			return fmt.Errorf("%v (as user '%s'; --amqp names another address)", err, sp.Login.User) // not this cluster's refusal
 		}

@@ -39,12 +39,12 @@ func (src Source) WithLoginOf(ctx context.Context, url string) (Source, error) {
 
 // Dial connects to a vhost at any node of RabbitMQ.
 func (src *Source) Dial(ctx context.Context, s *Service, vhost string) (link.Conn, error) {
-	return (&pool{service: s, spec: &src.spec}).dial(ctx, lane{side: there, vhost: vhost})
+	return (&pool{service: s, spec: &src.spec}).dial(ctx, connKey{side: there, vhost: vhost})
 }
 
 // DialHere connects to a vhost of this cluster, with all rights.
 func (src *Source) DialHere(ctx context.Context, s *Service, vhost string) (link.Conn, error) {
-	return (&pool{service: s, spec: &src.spec}).dial(ctx, lane{side: here, vhost: vhost})
+	return (&pool{service: s, spec: &src.spec}).dial(ctx, connKey{side: here, vhost: vhost})
 }
 
 // Dismiss deletes the user that Import.CarryOut has added to RabbitMQ.

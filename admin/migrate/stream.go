@@ -139,7 +139,7 @@ func (p *pair) seal(ctx context.Context) error {
 		}
 	}
 	number := rand.Int64()
-	if _, err := p.r.pool.call(ctx, p.lane(there), &wire.QueueBind{Queue: p.Name, Exchange: sealExchange, RoutingKey: sealKey(uint64(number))}); err != nil {
+	if _, err := p.r.pool.call(ctx, p.connKey(there), &wire.QueueBind{Queue: p.Name, Exchange: sealExchange, RoutingKey: sealKey(uint64(number))}); err != nil {
 		return err
 	}
 	_, err = p.storedOffset(ctx, sealPurpose, stream.OpStoreOffset, number)
@@ -279,7 +279,7 @@ func (p *pair) checkCopied(ctx context.Context, from side, q *queueInfo, hasMess
 			return p.checkTail(ctx, source, from, mark, hasMessages)
 		}
 	}
-	in := p.lane(from)
+	in := p.connKey(from)
 	in.amqp10 = from == there && native10(p.r.spec.Version)
 	check := func(start wire.Value) error {
 		source, err := p.consume(ctx, in, q, int64(p.r.spec.Prefetch), startAt(start))

@@ -98,7 +98,7 @@ func (p *pair) subscribe(ctx context.Context, q *queueInfo, start wire.Value) (s
 		return nil, nil
 	}
 	if err == nil {
-		in := p.lane(there)
+		in := p.connKey(there)
 		in.use = consuming
 		for _, in.node = range append(sp.reachable(q.replicas), "") {
 			in.streamPort = cmp.Or(ports[in.node], ports[""])

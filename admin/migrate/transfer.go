@@ -50,7 +50,7 @@ func (p *pair) assess(ctx context.Context) (s situation, err error) {
 	}
 	old := p.r.spec.leaving()
 	for _, at := range []side{old.other(), old} {
-		if s.counts[at], err = p.r.pool.count(ctx, p.lane(at), s.queues[at]); err != nil {
+		if s.counts[at], err = p.r.pool.count(ctx, p.connKey(at), s.queues[at]); err != nil {
 			return s, fmt.Errorf("at %s: %w", at, err)
 		}
 		s.consumers[at] = max(0, s.counts[at].consumers-s.own(at))
@@ -189,7 +189,7 @@ func (p *pair) transfer(stop context.Context, s situation) (err error) {
 		// The held messages are requeued with their deadlines. They are gone when the queue is
 		// again as short as it is without them.
 		var rest counts
-		rest, err = p.r.pool.count(ctx, p.lane(s.from), t.origin)
+		rest, err = p.r.pool.count(ctx, p.connKey(s.from), t.origin)
 		p.heldAbove = rest.ready
 	}
 	p.change(func(s *pairState) { s.expiring = t.held > 0 })
@@ -358,7 +358,7 @@ func (t *transfer) admit(ctx context.Context, n int) (int, error) {
 	}
 	to := t.from.other()
 	for q := t.look().queues[to]; q != nil && q.limited(); q = t.look().queues[to] {
-		now, err := t.r.pool.count(ctx, t.lane(to), q)
+		now, err := t.r.pool.count(ctx, t.connKey(to), q)
 		if fit := t.capacity(q, now); err == nil && fit > 0 {
 			return int(min(fit, int64(n))), nil
 		}

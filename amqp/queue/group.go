@@ -11,9 +11,9 @@ import (
 // groups is the index that a queue with Settings.Groups delivers from. The runner owns it.
 //
 // A cursor reads each subqueue once, and only while a consumer has room. It stops at a message
-// whose group admits that consumer, and lists the others in the lanes of their groups. Every ready
-// message below the cursor is in a lane or in changed, and lanes are served before the cursor
-// moves. That keeps each group in order. A group is known only while it is blocked or has a lane,
+// whose group admits that consumer, and lists the others in the ready lists of their groups. Every ready
+// message below the cursor is in a ready list or in changed, and ready lists are served before the cursor
+// moves. That keeps each group in order. A group is known only while it is blocked or has a ready list,
 // so the size of the index does not depend on the number of keys in the backlog.
 //
 // The index changes no ready range: a delivery sets memBlock.reclaimed, as a claim does. Expiry,
@@ -27,28 +27,28 @@ type groups struct {
 	known   table[groupID, *group]
 	// holds has the unacknowledged and the delayed messages that have a key, by offset.
 	holds table[uint64, groupHold]
-	// owed has the lanes that only the holder of their group may take from. No heap is empty.
-	owed map[audience]*laneHeap
+	// owed has the ready lists that only the holder of their group may take from. No heap is empty.
+	owed map[audience]*readyListHeap
 	// changed lists the messages whose state the index must look up before the next delivery.
 	changed []change
 	acks    groupAcks
 	warm    warmBlocks
 	spare   []*group // for reuse
 
-	listed    int   // entries of all lanes
-	laneBytes int   // memory of all lanes
-	charged   int64 // the part of pager.resident that stands for the index
-	steps     int   // messages that this round has passed without delivering them
-	streak    int   // deliveries since consumers last had to wait for groups, see available
-	holding   share.Holding
-	polling   bool // the timer for sharePoll is running
-	woken     bool // another round is on its way
+	listed         int   // entries of all ready lists
+	readyListBytes int   // memory of all ready lists
+	charged        int64 // the part of pager.resident that stands for the index
+	steps          int   // messages that this round has passed without delivering them
+	streak         int   // deliveries since consumers last had to wait for groups, see available
+	holding        share.Holding
+	polling        bool // the timer for sharePoll is running
+	woken          bool // another round is on its way
 }
 
 // group is the state of one key.
 type group struct {
-	id    groupID
-	lanes *lane
+	id         groupID
+	readyLists *readyList
 	// holder has all of the inFlight unacknowledged messages. It is nil if there are none, and also
 	// if they are with basic.get or not known to be with one consumer.
 	holder   *Consumer
@@ -75,9 +75,9 @@ type change struct {
 
 // Estimated bytes of the parts of the index, with their table slots.
 const (
-	groupCost = 88
-	holdCost  = 56
-	laneCost  = 136
+	groupCost     = 88
+	holdCost      = 56
+	readyListCost = 136
 )
 
 const (
@@ -112,7 +112,7 @@ func (q *Queue) regroup() {
 		return
 	}
 	gs := &groups{Grouping: *to, q: q, keys: newKeyReader(to.By), cursors: make([]cursor, len(q.backlog.subqueues)),
-		owed: map[audience]*laneHeap{}, holding: share.Holding{Pool: &q.pager.mem.groups, Tenant: q.opts.Tenant}}
+		owed: map[audience]*readyListHeap{}, holding: share.Holding{Pool: &q.pager.mem.groups, Tenant: q.opts.Tenant}}
 	q.groups, q.backlog.claimed = gs, true
 	gs.acks.unknown = q.totals[msgstat.Delivered]+q.totals[msgstat.Got] > 0
 	for number, l := range q.backlog.subqueues {
@@ -146,7 +146,7 @@ func (b *memBlock) ready(i uint32) bool {
 
 // size estimates the memory of the index in bytes.
 func (gs *groups) size() int64 {
-	return int64(groupCost*gs.known.n + holdCost*gs.holds.n + gs.laneBytes)
+	return int64(groupCost*gs.known.n + holdCost*gs.holds.n + gs.readyListBytes)
 }
 
 // full reports whether the cursors must wait until settlements have made the index smaller.

@@ -8,20 +8,20 @@ import (
 
 // cursor is how far groups has read a subqueue.
 type cursor struct {
-	offset uint64    // of the next message to read
-	blk    *memBlock // caches the block of offset, or nil
-	free   laneHeap  // the lanes that any consumer may take from
-	soon   laneHeap  // the lanes of committing groups
+	offset uint64        // of the next message to read
+	blk    *memBlock     // caches the block of offset, or nil
+	free   readyListHeap // the ready lists that any consumer may take from
+	soon   readyListHeap // the ready lists of committing groups
 }
 
 // candidate is a message that can be delivered now. Its block is in memory.
 type candidate struct {
-	blk   *memBlock
-	index uint32
-	id    groupID
-	group *group // nil if it is not known
-	lane  *lane  // nil if the message is at the cursor
-	end   uint64 // a piece that begins with the message stays below this offset
+	blk       *memBlock
+	index     uint32
+	id        groupID
+	group     *group     // nil if it is not known
+	readyList *readyList // nil if the message is at the cursor
+	end       uint64     // a piece that begins with the message stays below this offset
 }
 
 // maxSteps bounds the messages that one round passes, so that a long search delays no other work.
@@ -99,13 +99,13 @@ func (gs *groups) take(c, holder *Consumer, n int) (got int) {
 			break
 		}
 		pos := b.position(first)
-		if gs.assign(&m, c, holder); m.lane != nil {
-			gs.unlist(m.lane)
+		if gs.assign(&m, c, holder); m.readyList != nil {
+			gs.unlist(m.readyList)
 		}
 		if m.group != nil {
 			gs.schedule(m.group)
 		}
-		if m.lane == nil {
+		if m.readyList == nil {
 			for ; got+k < n && gs.findFollowing(holder, &m); k++ {
 				gs.assign(&m, c, holder)
 			}
@@ -130,7 +130,7 @@ func (gs *groups) assign(m *candidate, c, holder *Consumer) {
 	gs.hold(m.group, m.blk, m.index, holder)
 }
 
-// findFollowing advances m, which is not from a lane, to the next record if c can have it in the
+// findFollowing advances m, which is not from a ready list, to the next record if c can have it in the
 // same piece.
 func (gs *groups) findFollowing(c *Consumer, m *candidate) bool {
 	q, b, i := gs.q, m.blk, m.index+1
@@ -139,7 +139,7 @@ func (gs *groups) findFollowing(c *Consumer, m *candidate) bool {
 	}
 	m.index, m.id = i, gs.keys.id(b, i)
 	m.group = gs.known.get(m.id)
-	return m.group == nil || m.group.lanes == nil && gs.admits(m.group, c)
+	return m.group == nil || m.group.readyLists == nil && gs.admits(m.group, c)
 }
 
 // find sets m to the next message for c: highest priority first, then lowest offset. With
@@ -171,21 +171,21 @@ func (gs *groups) find(c *Consumer, m *candidate) bool {
 	return false
 }
 
-// findListed is find for the lanes of l.
+// findListed is find for the ready lists of l.
 func (gs *groups) findListed(l *subqueue, c *Consumer, m *candidate) bool {
 	for gs.listed > 0 {
 		h := &gs.cursors[l.number()].free
 		if len(gs.owed) > 0 {
-			if own := gs.owed[audience{c, uint8(l.number())}]; own != nil && (h.Len() == 0 || own.lanes[0].head < h.lanes[0].head) {
+			if own := gs.owed[audience{c, uint8(l.number())}]; own != nil && (h.Len() == 0 || own.readyLists[0].head < h.readyLists[0].head) {
 				h = own
 			}
 		}
 		if h.Len() == 0 {
 			break
 		}
-		n := h.lanes[0]
+		n := h.readyLists[0]
 		if b, i := gs.q.backlog.locate(n.head); b != nil && b.ready(i) {
-			*m = candidate{blk: b, index: i, id: n.group.id, group: n.group, lane: n}
+			*m = candidate{blk: b, index: i, id: n.group.id, group: n.group, readyList: n}
 			return gs.fetch(b)
 		}
 		gs.unlist(n)
@@ -275,7 +275,7 @@ func (l *subqueue) takeAt(c *Consumer, b *memBlock, i uint32, k, pos int) {
 	l.seen = min(l.seen, l.curOff)
 }
 
-// warmBlocks keeps the blocks in memory that lanes have needed lately. Groups advance through a
+// warmBlocks keeps the blocks in memory that ready lists have needed lately. Groups advance through a
 // backlog at different places, and must not pay a load for each message.
 type warmBlocks struct {
 	list  []*memBlock // oldest first; each has memBlock.warm set

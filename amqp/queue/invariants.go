@@ -120,16 +120,16 @@ func (b *memBlock) check(sums *blockSums) {
 func (gs *groups) check() {
 	q, listed, bytes := gs.q, 0, 0
 	for g := range gs.known.values {
-		q.assert(g.lanes != nil || g.inFlight > 0 || g.waits > 0, "an idle group is forgotten")
+		q.assert(g.readyLists != nil || g.inFlight > 0 || g.waits > 0, "an idle group is forgotten")
 		blocked := g.waits > 0 || g.inFlight > 0 && (g.holder == nil || g.inFlight >= gs.MaxInFlight)
-		for n := g.lanes; n != nil; n = n.next {
-			q.assert(n.len() > 0 && n.head == n.lowest(), "a lane knows its lowest entry")
-			q.assert((n.heap != nil) == (!blocked || g.committing), "a lane is in a heap unless a message blocks it")
+		for n := g.readyLists; n != nil; n = n.next {
+			q.assert(n.len() > 0 && n.head == n.lowest(), "a ready list knows its lowest entry")
+			q.assert((n.heap != nil) == (!blocked || g.committing), "a ready list is in a heap unless a message blocks it")
 			q.assert(blocked || n.heap.holder == g.holder, "only its holder takes from a group")
-			listed, bytes = listed+n.len(), bytes+laneCost+n.bytes()
+			listed, bytes = listed+n.len(), bytes+readyListCost+n.bytes()
 		}
 	}
-	q.assert(listed == gs.listed && bytes == gs.laneBytes, "listed and laneBytes are the sums of the lanes")
+	q.assert(listed == gs.listed && bytes == gs.readyListBytes, "listed and readyListBytes are the sums of the lists")
 }
 
 func (q *Queue) assert(holds bool, rule string) {

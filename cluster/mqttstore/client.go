@@ -35,20 +35,20 @@ type Stores interface {
 }
 
 // Client is a node's access to all stores. The operations on one vhost take effect in the order of
-// the calls, unless they are independent (lane.go), and are answered once committed. After an error
+// the calls, unless they are independent (pipeline.go), and are answered once committed. After an error
 // other than a Refusal, the effect is unknown.
 type Client struct {
 	stores Stores
 	clock  *clock.Clock
 
-	mu    sync.Mutex
-	room  sync.Cond        // a lane has shrunk
-	lanes map[string]*lane // by vhost, while a request is in flight
+	mu        sync.Mutex
+	room      sync.Cond            // a pipeline has shrunk
+	pipelines map[string]*pipeline // by vhost, while a request is in flight
 }
 
 // NewClient returns a Client.
 func NewClient(s Stores, now *clock.Clock) *Client {
-	c := &Client{stores: s, clock: now, lanes: map[string]*lane{}}
+	c := &Client{stores: s, clock: now, pipelines: map[string]*pipeline{}}
 	c.room.L = &c.mu
 	return c
 }
@@ -173,34 +173,34 @@ func (c *Client) enqueue(vhost string, o op, done func(result, error)) (queued b
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.lanes[vhost]
-	for ; l != nil && l.waiting.bytes > maxQueued; l = c.lanes[vhost] {
+	l := c.pipelines[vhost]
+	for ; l != nil && l.waiting.bytes > maxQueued; l = c.pipelines[vhost] {
 		c.room.Wait()
 	}
 	if l == nil {
 		if o.use() == unused && c.stores.Find(vhost) == nil {
 			return false, nil
 		}
-		l = newLane()
+		l = newPipeline()
 	}
 	l.add(o, done)
 	c.addSender(vhost, l)
 	if l.senders == 0 { // the node is stopping
 		return false, queue.ErrUnavailable
 	}
-	c.lanes[vhost] = l
+	c.pipelines[vhost] = l
 	return true, nil
 }
 
 // addSender starts a goroutine if l has a request for it. The caller holds mu.
-func (c *Client) addSender(vhost string, l *lane) {
+func (c *Client) addSender(vhost string, l *pipeline) {
 	if l.needsSender() && c.stores.Spawn(func() { c.run(vhost, l) }) {
 		l.senders++
 	}
 }
 
 // run sends one request at a time until l has none that may leave.
-func (c *Client) run(vhost string, l *lane) {
+func (c *Client) run(vhost string, l *pipeline) {
 	tasks.GrowStack()
 	for r := c.next(vhost, l, nil); r != nil; r = c.next(vhost, l, r) {
 		c.send(vhost, r)
@@ -209,7 +209,7 @@ func (c *Client) run(vhost string, l *lane) {
 
 // next ends a sender's last request, which may be nil, and returns another. After nil the sender
 // must end. Any op that still waits then does so for another sender's request.
-func (c *Client) next(vhost string, l *lane, last *request) *request {
+func (c *Client) next(vhost string, l *pipeline, last *request) *request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if last != nil {
@@ -218,7 +218,7 @@ func (c *Client) next(vhost string, l *lane, last *request) *request {
 	if !l.ready() {
 		l.senders--
 		if l.senders == 0 {
-			delete(c.lanes, vhost)
+			delete(c.pipelines, vhost)
 		}
 		return nil
 	}

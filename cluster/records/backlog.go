@@ -68,47 +68,47 @@ func (l *loss) add(more loss) {
 	l.Count += more.Count
 }
 
-// lane holds the batches that wait for one stream.
-type lane struct {
+// streamBacklog holds the batches that wait for one stream.
+type streamBacklog struct {
 	stream    string
 	batches   []*Batch // at least one; all but the last are full
 	bytes     int
 	restarted bool // for the next header
 }
 
-// backlog holds the entries that wait in a Writer. When it is full, its largest lane loses.
+// backlog holds the entries that wait in a Writer. When it is full, its largest stream loses.
 type backlog struct {
 	limit, batchLen int // in bytes
 	streamOf        func(tenant string) string
 
-	lanes   map[string]*lane // by stream
-	known   map[string]*lane // by tenant; a cache
-	bytes   int
-	begun   uint64 // batches
-	dropped uint64 // entries
+	streamBacklogs map[string]*streamBacklog // by stream
+	known          map[string]*streamBacklog // by tenant; a cache
+	bytes          int
+	begun          uint64 // batches
+	dropped        uint64 // entries
 }
 
-// laneOf returns the lane for a tenant. The caller must open a batch in a new one.
-func (q *backlog) laneOf(tenant string) *lane {
+// forTenant returns the stream for a tenant. The caller must open a batch in a new one.
+func (q *backlog) forTenant(tenant string) *streamBacklog {
 	if l := q.known[tenant]; l != nil {
 		return l
 	}
-	if q.lanes == nil {
-		q.lanes = map[string]*lane{}
+	if q.streamBacklogs == nil {
+		q.streamBacklogs = map[string]*streamBacklog{}
 	}
 	if q.known == nil || len(q.known) == maxKnown {
-		q.known = map[string]*lane{}
+		q.known = map[string]*streamBacklog{}
 	}
 	name := q.streamOf(tenant)
-	if q.lanes[name] == nil {
-		q.lanes[name] = &lane{stream: name}
+	if q.streamBacklogs[name] == nil {
+		q.streamBacklogs[name] = &streamBacklog{stream: name}
 	}
-	q.known[tenant] = q.lanes[name]
-	return q.lanes[name]
+	q.known[tenant] = q.streamBacklogs[name]
+	return q.streamBacklogs[name]
 }
 
 // open returns a batch of l with room.
-func (q *backlog) open(l *lane, now time.Time) *Batch {
+func (q *backlog) open(l *streamBacklog, now time.Time) *Batch {
 	if n := len(l.batches); n == 0 || len(l.batches[n-1].Entries) >= q.batchLen {
 		q.begun++
 		l.batches = append(l.batches, &Batch{stream: l.stream, seq: q.begun, first: now, last: now})
@@ -118,10 +118,10 @@ func (q *backlog) open(l *lane, now time.Time) *Batch {
 
 // add adds or drops an entry, and reports whether it has filled a batch.
 func (q *backlog) add(tenant string, now time.Time, encode func(*Batch)) (filled bool) {
-	l := q.laneOf(tenant)
+	l := q.forTenant(tenant)
 	for q.bytes >= q.limit {
 		largest := l
-		for _, other := range q.lanes {
+		for _, other := range q.streamBacklogs {
 			if other.bytes > largest.bytes {
 				largest = other
 			}
@@ -142,7 +142,7 @@ func (q *backlog) add(tenant string, now time.Time, encode func(*Batch)) (filled
 }
 
 // evict drops the newest batch of l. An only batch stays without entries, to carry the loss.
-func (q *backlog) evict(l *lane) {
+func (q *backlog) evict(l *streamBacklog) {
 	n := len(l.batches)
 	b := l.batches[n-1]
 	b.loss.add(loss{b.count, b.first, b.last})
@@ -155,17 +155,17 @@ func (q *backlog) evict(l *lane) {
 	}
 }
 
-// take removes the oldest batch of each lane, and completes h for it. behind means that a full batch
+// take removes the oldest batch of each stream, and completes h for it. behind means that a full batch
 // still waits.
 func (q *backlog) take(h header) (taken []*record, behind bool) {
 	q.known = nil
-	for name, l := range q.lanes {
+	for name, l := range q.streamBacklogs {
 		b := l.batches[0]
 		h.Seq, h.Time, h.Restarted, h.Loss = b.seq, b.last, l.restarted, b.loss
 		taken = append(taken, &record{Stream: name, Header: h.line(), Entries: b.Entries, Count: b.count, seq: b.seq})
 		q.bytes -= len(b.Entries)
-		if *l = (lane{stream: name, batches: slices.Delete(l.batches, 0, 1), bytes: l.bytes - len(b.Entries)}); len(l.batches) == 0 {
-			delete(q.lanes, name)
+		if *l = (streamBacklog{stream: name, batches: slices.Delete(l.batches, 0, 1), bytes: l.bytes - len(b.Entries)}); len(l.batches) == 0 {
+			delete(q.streamBacklogs, name)
 		}
 		behind = behind || l.bytes >= q.batchLen
 	}
@@ -174,7 +174,7 @@ func (q *backlog) take(h header) (taken []*record, behind bool) {
 
 // holds reports whether one of the first n batches still waits.
 func (q *backlog) holds(n uint64) bool {
-	for _, l := range q.lanes {
+	for _, l := range q.streamBacklogs {
 		if l.batches[0].seq <= n {
 			return true
 		}

@@ -9,7 +9,7 @@ import (
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
-func TestFullBacklogDropsFromItsLargestLane(t *testing.T) {
+func TestFullBacklogDropsFromItsLargestStream(t *testing.T) {
 	for _, batchLen := range []int{1, 7, 1000} {
 		q := backlog{limit: 100, batchLen: batchLen, streamOf: func(tenant string) string { return tenant }}
 		added := map[string]int{}

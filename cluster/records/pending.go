@@ -12,5 +12,5 @@ func (w *Writer) Pending(visit func(entries []byte)) {
 func (w *Writer) Idle() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.waiting.lanes)+len(w.sealed) == 0
+	return len(w.waiting.streamBacklogs)+len(w.sealed) == 0
 }

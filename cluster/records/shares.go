@@ -68,7 +68,7 @@ func (w *Writer) streamOf(tenant string) string {
 	for _, q := range w.shares(s) {
 		taken[q.Name] = true
 	}
-	for name := range w.waiting.lanes {
+	for name := range w.waiting.streamBacklogs {
 		taken[name] = true
 	}
 	for _, r := range w.sealed {

@@ -28,7 +28,7 @@ func (w *Writer) save() bool {
 	w.spool.mu.Lock()
 	defer w.spool.mu.Unlock()
 	w.mu.Lock()
-	for len(w.waiting.lanes) > 0 {
+	for len(w.waiting.streamBacklogs) > 0 {
 		w.seal()
 	}
 	list := slices.Clone(w.sealed)

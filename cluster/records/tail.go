@@ -71,7 +71,7 @@ func (w *Writer) trimTail() {
 		return
 	}
 	w.tail.lines, w.tail.size, w.tail.replace = nil, 0, true
-	for _, l := range w.waiting.lanes {
+	for _, l := range w.waiting.streamBacklogs {
 		for _, b := range l.batches {
 			w.extendTail(b, b.last, b.Entries, b.count)
 		}

@@ -94,7 +94,7 @@ func (w *Writer) Insist() { w.urgent.Store(true) }
 func (w *Writer) Restarted() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l := w.waiting.laneOf("")
+	l := w.waiting.forTenant("")
 	l.restarted = true
 	w.waiting.open(l, w.start)
 	w.wake()
@@ -133,7 +133,7 @@ func (w *Writer) run() {
 		w.balanceIfDue(ctx)
 		w.mu.Lock()
 		w.trimTail()
-		more = len(w.waiting.lanes)+len(w.sealed) > 0
+		more = len(w.waiting.streamBacklogs)+len(w.sealed) > 0
 		w.running = more
 		w.mu.Unlock()
 	}

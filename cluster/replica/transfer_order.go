@@ -10,23 +10,23 @@ import (
 // transferOrder merges the queues of a packed transfer by the times at which their shared bodies
 // arrived. The copies of a body are thus close together, however long the backlogs are. Queues without
 // such bodies are sent one after the other. It is a heap.
-type transferOrder []*lane
+type transferOrder []*blockRun
 
-// lane is the blocks of one queue and priority, which are in the order of their arrival.
-type lane struct {
+// blockRun is the blocks of one queue and priority, which are in the order of their arrival.
+type blockRun struct {
 	next, end int   // positions in state.all
 	arrived   int64 // of the last shared body that was sent
 	ties      int   // bodies that were sent with that time
 }
 
-// laneGap is a distance of offsets that only the priorities of a queue have.
-const laneGap = 1 << 48
+// priorityGap is a distance of offsets that only the priorities of a queue have.
+const priorityGap = 1 << 48
 
 func newTransferOrder(blocks []queueBlock) (order transferOrder) {
 	for i, b := range blocks {
-		continues := i > 0 && b.queue == blocks[i-1].queue && b.desc.Base-blocks[i-1].desc.Base < laneGap
+		continues := i > 0 && b.queue == blocks[i-1].queue && b.desc.Base-blocks[i-1].desc.Base < priorityGap
 		if !continues {
-			order = append(order, &lane{next: i}) // a sorted list is a heap
+			order = append(order, &blockRun{next: i}) // a sorted list is a heap
 		}
 		order[len(order)-1].end = i + 1
 	}
@@ -64,7 +64,7 @@ func (o *transferOrder) advance(records []byte) {
 
 func (o transferOrder) Len() int      { return len(o) }
 func (o transferOrder) Swap(i, j int) { o[i], o[j] = o[j], o[i] }
-func (o *transferOrder) Push(l any)   { *o = append(*o, l.(*lane)) }
+func (o *transferOrder) Push(l any)   { *o = append(*o, l.(*blockRun)) }
 
 func (o transferOrder) Less(i, j int) bool {
 	a, b := o[i], o[j]

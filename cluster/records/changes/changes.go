@@ -27,8 +27,8 @@ const (
 
 const (
 	maxAge = 24 * time.Hour
-	// A lane holds up to perLane changes. Beyond inAll, the longest lane loses its oldest.
-	perLane, inAll = 64, 4096
+	// A list holds up to perList changes. Beyond inAll, the longest list loses its oldest.
+	perList, inAll = 64, 4096
 	// maxText is the size in bytes beyond which a policy, a permission or arguments are not
 	// remembered.
 	maxText = 2 << 10
@@ -42,7 +42,7 @@ type Change struct {
 	Abridged bool
 }
 
-type lane struct {
+type listKey struct {
 	vhost string
 	kind  Kind
 }
@@ -50,7 +50,7 @@ type lane struct {
 // Log holds the changes. The zero value is empty.
 type Log struct {
 	mu    sync.Mutex
-	lanes map[lane][]Change // oldest first
+	lists map[listKey][]Change // oldest first
 	total int
 }
 
@@ -66,8 +66,8 @@ func (l *Log) Follow(before *meta.State, list []meta.Change) {
 	for _, c := range list {
 		if v, ok := c.Before.(*meta.VHost); ok && c.Deleted() { // its name may pass to another tenant
 			for kind := range Parameters + 1 {
-				at := lane{v.Name, kind}
-				l.drop(at, len(l.lanes[at]))
+				at := listKey{v.Name, kind}
+				l.drop(at, len(l.lists[at]))
 			}
 		}
 	}
@@ -77,14 +77,14 @@ func (l *Log) Follow(before *meta.State, list []meta.Change) {
 func (l *Log) Reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lanes, l.total = nil, 0
+	l.lists, l.total = nil, 0
 }
 
 // Recent returns the changes of the last day, latest first.
 func (l *Log) Recent(vhost string, kind Kind) (list []Change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, c := range slices.Backward(l.lanes[lane{vhost, kind}]) {
+	for _, c := range slices.Backward(l.lists[listKey{vhost, kind}]) {
 		if time.Since(c.Time) < maxAge {
 			list = append(list, c)
 		}
@@ -92,23 +92,23 @@ func (l *Log) Recent(vhost string, kind Kind) (list []Change) {
 	return list
 }
 
-func (l *Log) add(at lane, c Change) {
+func (l *Log) add(at listKey, c Change) {
 	switch {
-	case l.lanes == nil:
-		l.lanes = map[lane][]Change{}
-	case len(l.lanes[at]) == perLane:
+	case l.lists == nil:
+		l.lists = map[listKey][]Change{}
+	case len(l.lists[at]) == perList:
 		l.drop(at, 1)
 	case l.total == inAll:
 		l.drop(l.longest(), 1)
 	}
-	l.lanes[at] = append(l.lanes[at], c)
+	l.lists[at] = append(l.lists[at], c)
 	l.total++
 }
 
-// longest returns the longest lane, and of several the one with the oldest change.
-func (l *Log) longest() (found lane) {
+// longest returns the longest list, and of several the one with the oldest change.
+func (l *Log) longest() (found listKey) {
 	var most []Change
-	for at, list := range l.lanes {
+	for at, list := range l.lists {
 		if len(list) > len(most) || (len(list) == len(most) && list[0].Time.Before(most[0].Time)) {
 			found, most = at, list
 		}
@@ -116,18 +116,18 @@ func (l *Log) longest() (found lane) {
 	return found
 }
 
-// drop forgets the n oldest changes of a lane.
-func (l *Log) drop(at lane, n int) {
+// drop forgets the n oldest changes of a list.
+func (l *Log) drop(at listKey, n int) {
 	l.total -= n
-	if n == len(l.lanes[at]) {
-		delete(l.lanes, at)
+	if n == len(l.lists[at]) {
+		delete(l.lists, at)
 	} else {
-		l.lanes[at] = slices.Delete(l.lanes[at], 0, n)
+		l.lists[at] = slices.Delete(l.lists[at], 0, n)
 	}
 }
 
 // essence returns what is worth keeping of c, without secrets and of a bounded size.
-func essence(before *meta.State, c meta.Change) (_ lane, kept meta.Change, ok bool) {
+func essence(before *meta.State, c meta.Change) (_ listKey, kept meta.Change, ok bool) {
 	c.Actor = ""
 	switch e := c.Entity().(type) {
 	case *meta.Binding:
@@ -136,41 +136,41 @@ func essence(before *meta.State, c meta.Change) (_ lane, kept meta.Change, ok bo
 			if textSize(e) > maxText {
 				small.Arguments = nil
 			}
-			return lane{e.VHost, Unbound}, as(c, &small), true
+			return listKey{e.VHost, Unbound}, as(c, &small), true
 		}
 	case *meta.Queue:
 		if c.Deleted() && shared(e) {
-			return lane{e.VHost, Deleted}, as(c, &meta.Queue{Name: e.Name}), true
+			return listKey{e.VHost, Deleted}, as(c, &meta.Queue{Name: e.Name}), true
 		}
 		if was, _ := c.Before.(*meta.Queue); c.Alters() {
 			c.Before, c.After = &meta.Queue{Name: e.Name, Arguments: was.Arguments}, &meta.Queue{Name: e.Name, Arguments: e.Arguments}
-			return lane{e.VHost, Altered}, c, fits(c)
+			return listKey{e.VHost, Altered}, c, fits(c)
 		}
 	case *meta.Exchange:
 		if c.Deleted() {
-			return lane{e.VHost, Deleted}, as(c, &meta.Exchange{Name: e.Name}), true
+			return listKey{e.VHost, Deleted}, as(c, &meta.Exchange{Name: e.Name}), true
 		}
 		if was, _ := c.Before.(*meta.Exchange); c.Alters() {
 			c.Before, c.After = &meta.Exchange{Name: e.Name, Arguments: was.Arguments}, &meta.Exchange{Name: e.Name, Arguments: e.Arguments}
-			return lane{e.VHost, Altered}, c, fits(c)
+			return listKey{e.VHost, Altered}, c, fits(c)
 		}
 	case *meta.Policy:
-		return lane{e.VHost, Policies}, c, fits(c)
+		return listKey{e.VHost, Policies}, c, fits(c)
 	case *meta.Permission:
-		return lane{e.VHost, Rights}, c, !c.Created() && fits(c)
+		return listKey{e.VHost, Rights}, c, !c.Created() && fits(c)
 	case *meta.TopicPermission: // without one, all is allowed
-		return lane{e.VHost, Rights}, c, !c.Deleted() && fits(c)
+		return listKey{e.VHost, Rights}, c, !c.Deleted() && fits(c)
 	case *meta.User:
 		old, existed := c.Before.(*meta.User)
 		if c.Deleted() || (existed && !bytes.Equal(old.PasswordHash, e.PasswordHash)) {
-			return lane{"", Logins}, as(c, &meta.User{Name: e.Name}), true
+			return listKey{"", Logins}, as(c, &meta.User{Name: e.Name}), true
 		}
 	case *meta.Parameter:
 		if old, existed := c.Before.(*meta.Parameter); !existed || c.Deleted() || !bytes.Equal(old.Value, e.Value) {
-			return lane{e.VHost, Parameters}, as(c, &meta.Parameter{Component: e.Component, Name: e.Name}), !e.Hidden()
+			return listKey{e.VHost, Parameters}, as(c, &meta.Parameter{Component: e.Component, Name: e.Name}), !e.Hidden()
 		}
 	}
-	return lane{}, c, false
+	return listKey{}, c, false
 }
 
 // shared reports whether more than one client may rely on q, which may be nil.

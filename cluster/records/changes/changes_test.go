@@ -23,7 +23,7 @@ func TestLogIsBoundedAndFair(t *testing.T) {
 		remove(&meta.Exchange{VHost: "modest", Name: "x"})
 		remove(&meta.Policy{VHost: "0", Name: "p"})
 		for i := range 4 * inAll {
-			remove(&meta.Exchange{VHost: fmt.Sprint(i / (2 * perLane)), Name: "x"})
+			remove(&meta.Exchange{VHost: fmt.Sprint(i / (2 * perList)), Name: "x"})
 		}
 		want("after a flood of others", "modest", Deleted, 1)
 		want("after a flood of another kind", "0", Policies, 1)

@@ -49,7 +49,7 @@ func TestOnlyIndependentOpsOverlap(t *testing.T) {
 			want(t, name+": requests at once", atOnce, c.atOnce)
 			want(t, name+": requests in all", way.requests.Load(), c.inAll)
 			want(t, name+": answers", answers.Load(), len(c.ops))
-			want(t, name+": lanes left", len(node.lanes), 0)
+			want(t, name+": pipelines left", len(node.pipelines), 0)
 		})
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// A lane asks for room for twice as many messages as it got last time, within these bounds.
+	// A queue buffer asks for room for twice as many messages as it got last time, within these bounds.
 	minRequest, maxRequest = 64, 4096
 	// maxRoomCalls bounds a node's requests that wait at leaders, so that they leave the links between
 	// nodes enough calls for other work. One vhost gets half of them.
@@ -26,9 +26,9 @@ const (
 	leaderPause = 100 * time.Millisecond
 )
 
-// lane holds a connection's blocks for one queue that blocks publishers. It lives as
+// queueBuffer holds a connection's blocks for one queue that blocks publishers. It lives as
 // long as its goroutine, and publishBuffer.mu guards it.
-type lane struct {
+type queueBuffer struct {
 	to     *routing.Queue
 	blocks []heldBlock   // only the goroutine removes or changes them
 	full   bool          // the queue has not granted all that it was asked for
@@ -45,23 +45,23 @@ func holdAt(q *routing.Queue) Hold {
 	return Hold{Reason: fmt.Sprintf("block-publish: queue '%s' in vhost '%s' is full", q.Def.Name, q.Def.VHost), Queue: q.Def.Name, Blocked: true}
 }
 
-// enterLane takes b if its queue blocks publishers, or did when earlier blocks began to wait.
-func (h *publishBuffer) enterLane(b heldBlock) bool {
+// holdForQueue takes b if its queue blocks publishers, or did when earlier blocks began to wait.
+func (h *publishBuffer) holdForQueue(b heldBlock) bool {
 	// Later messages would overtake one that waits for a sequencer; see noteForwarded.
 	if b.to.Def == nil || b.Block.Count > 0 && b.to.Def.Role() == meta.RoleDeduplication {
 		return false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	l := h.lanes[b.to.Def.ID]
+	l := h.queueBuffers[b.to.Def.ID]
 	if l == nil {
 		if !b.to.BlocksPublishers() {
 			return false
 		}
-		l = &lane{to: b.to, heavy: make(chan struct{}, 1)}
-		h.lanes[b.to.Def.ID] = l
+		l = &queueBuffer{to: b.to, heavy: make(chan struct{}, 1)}
+		h.queueBuffers[b.to.Def.ID] = l
 		h.asking++
-		h.work.Go(func() { h.serveLane(l) })
+		h.work.Go(func() { h.serveQueueBuffer(l) })
 	}
 	l.blocks = append(l.blocks, b)
 	h.pileAtQueue(b.to, b.weight)
@@ -89,7 +89,7 @@ func (h *publishBuffer) countShed(n int) {
 // shed bounds what consumers hold at full queues. Their messages cannot stay in the sockets, where
 // they would hide the acknowledgements that make room. So they enter the queue, which can page them
 // out. Blocks without messages keep their places and weights, and the publisher waits as before.
-func (h *publishBuffer) shed(l *lane, n int) {
+func (h *publishBuffer) shed(l *queueBuffer, n int) {
 	for i := range n {
 		h.mu.Lock()
 		b := l.blocks[i]
@@ -108,8 +108,8 @@ func (h *publishBuffer) shed(l *lane, n int) {
 	}
 }
 
-// setFull ends the wait of awaitLanes for l. mu is held.
-func (h *publishBuffer) setFull(l *lane) {
+// setFull ends the wait of awaitQueueBuffers for l. mu is held.
+func (h *publishBuffer) setFull(l *queueBuffer) {
 	if !l.full {
 		l.full = true
 		h.asking--
@@ -117,14 +117,14 @@ func (h *publishBuffer) setFull(l *lane) {
 	}
 }
 
-// serveLane asks for room and fills it, until the lane is empty.
-func (h *publishBuffer) serveLane(l *lane) {
+// serveQueueBuffer asks for room and fills it, until the queue buffer is empty.
+func (h *publishBuffer) serveQueueBuffer(l *queueBuffer) {
 	for most := maxRequest; ; {
 		h.mu.Lock()
 		blocks, full := l.blocks, l.full
 		if len(blocks) == 0 {
 			h.setFull(l)
-			delete(h.lanes, l.to.Def.ID)
+			delete(h.queueBuffers, l.to.Def.ID)
 			h.mu.Unlock()
 			return
 		}
@@ -232,7 +232,7 @@ func cutFront(p *queue.Publication, n int) *queue.Publication {
 	return front
 }
 
-// roomGates lets the lanes of a node wait at a full queue's leader one at a time, in turn. A full
+// roomGates lets the queue buffers of a node wait at a full queue's leader one at a time, in turn. A full
 // queue then costs the same however many publishers it holds back.
 type roomGates struct {
 	mu    sync.Mutex

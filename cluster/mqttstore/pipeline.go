@@ -1,15 +1,15 @@
 package mqttstore
 
-// maxRequests bounds the requests of a lane that are in flight. Further ops share the next one.
+// maxRequests bounds the requests of a pipeline that are in flight. Further ops share the next one.
 const maxRequests = 4
 
-// lane makes requests of a node's ops for one store. Client.mu guards it.
+// pipeline makes requests of a node's ops for one store. Client.mu guards it.
 //
 // With one request at a time, a device would wait for its neighbour's round trip and commit before
 // its own began. But requests in flight may overtake each other, also when they are repeated for a
 // new leader. So ops leave in the order of their calls, and each waits for those in flight that have
 // one of its subjects.
-type lane struct {
+type pipeline struct {
 	waiting request
 	senders int // goroutines; there is one at least while an op waits
 
@@ -46,9 +46,9 @@ func (o *op) subjects() [2]subject {
 	return [2]subject{wholeStore, wholeStore}
 }
 
-func newLane() *lane { return &lane{busy: map[subject]bool{}} }
+func newPipeline() *pipeline { return &pipeline{busy: map[subject]bool{}} }
 
-func (l *lane) add(o op, done func(result, error)) {
+func (l *pipeline) add(o op, done func(result, error)) {
 	w := &l.waiting
 	w.ops = append(w.ops, o)
 	w.done = append(w.done, done)
@@ -56,7 +56,7 @@ func (l *lane) add(o op, done func(result, error)) {
 }
 
 // independent reports whether o may overtake all ops in flight.
-func (l *lane) independent(o *op) bool {
+func (l *pipeline) independent(o *op) bool {
 	if l.inFlight == 0 {
 		return true
 	}
@@ -69,16 +69,16 @@ func (l *lane) independent(o *op) bool {
 }
 
 // ready reports whether a request may leave now.
-func (l *lane) ready() bool {
+func (l *pipeline) ready() bool {
 	hasRoom := l.inFlight < maxRequests && l.bytesInFlight < requestLen
 	return hasRoom && len(l.waiting.ops) > 0 && l.independent(&l.waiting.ops[0])
 }
 
 // needsSender reports whether a request may leave, and no sender is about to take it.
-func (l *lane) needsSender() bool { return l.senders == l.inFlight && l.ready() }
+func (l *pipeline) needsSender() bool { return l.senders == l.inFlight && l.ready() }
 
-// take returns the next request of a lane that is ready.
-func (l *lane) take() *request {
+// take returns the next request of a pipeline that is ready.
+func (l *pipeline) take() *request {
 	w, n, size := l.waiting, 0, 0
 	for ; n < len(w.ops) && size < requestLen && l.independent(&w.ops[n]); n++ {
 		size += w.ops[n].size()
@@ -96,7 +96,7 @@ func (l *lane) take() *request {
 }
 
 // finish ends a request from take.
-func (l *lane) finish(r *request) {
+func (l *pipeline) finish(r *request) {
 	l.inFlight--
 	l.bytesInFlight -= r.bytes
 	for i := range r.ops {

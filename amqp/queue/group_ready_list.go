@@ -7,24 +7,24 @@ import (
 	"slices"
 )
 
-// lane lists the ready messages of one group and subqueue that lie below the cursor. An entry may
-// be stale or repeated, so the runner checks a message before it delivers it. A lane is not empty.
-type lane struct {
+// readyList lists the ready messages of one group and subqueue that lie below the cursor. An entry may
+// be stale or repeated, so the runner checks a message before it delivers it. A ready list is not empty.
+type readyList struct {
 	group    *group
-	next     *lane // of the same group
+	next     *readyList // of the same group
 	skipped  offsetList
-	returned rangeHeap // single offsets that became ready again
-	head     uint64    // the lowest entry, as of the last groups.schedule
-	heap     *laneHeap // nil while the group is blocked, unless it is committing
+	returned rangeHeap      // single offsets that became ready again
+	head     uint64         // the lowest entry, as of the last groups.schedule
+	heap     *readyListHeap // nil while the group is blocked, unless it is committing
 	heapAt   int32
 	subqueue uint8
 }
 
-func (n *lane) len() int   { return n.skipped.n + len(n.returned) }
-func (n *lane) bytes() int { return len(n.skipped.gaps) + 16*len(n.returned) }
+func (n *readyList) len() int   { return n.skipped.n + len(n.returned) }
+func (n *readyList) bytes() int { return len(n.skipped.gaps) + 16*len(n.returned) }
 
 // lowest returns the lowest entry.
-func (n *lane) lowest() uint64 {
+func (n *readyList) lowest() uint64 {
 	if n.returned.empty() || n.skipped.n > 0 && n.skipped.first < n.returned[0].First {
 		return n.skipped.first
 	}
@@ -32,7 +32,7 @@ func (n *lane) lowest() uint64 {
 }
 
 // pop removes the lowest entry and returns it.
-func (n *lane) pop() uint64 {
+func (n *readyList) pop() uint64 {
 	offset := n.lowest()
 	if n.skipped.n > 0 && offset == n.skipped.first {
 		n.skipped.pop()
@@ -64,61 +64,61 @@ func (o *offsetList) pop() {
 	o.n, o.first, o.gaps = o.n-1, o.first+gap, o.gaps[size:]
 }
 
-// audience names the lanes of a subqueue that one consumer may take from. A nil holder means any.
+// audience names the ready lists of a subqueue that one consumer may take from. A nil holder means any.
 type audience struct {
 	holder   *Consumer
 	subqueue uint8
 }
 
-// laneHeap is a min-heap of lanes by head, so the group with the oldest message is served first.
-type laneHeap struct {
+// readyListHeap is a min-heap of ready lists by head, so the group with the oldest message is served first.
+type readyListHeap struct {
 	audience
-	lanes []*lane
+	readyLists []*readyList
 }
 
-func (h *laneHeap) Len() int           { return len(h.lanes) }
-func (h *laneHeap) Less(i, j int) bool { return h.lanes[i].head < h.lanes[j].head }
-func (h *laneHeap) Swap(i, j int) {
-	s := h.lanes
+func (h *readyListHeap) Len() int           { return len(h.readyLists) }
+func (h *readyListHeap) Less(i, j int) bool { return h.readyLists[i].head < h.readyLists[j].head }
+func (h *readyListHeap) Swap(i, j int) {
+	s := h.readyLists
 	s[i], s[j] = s[j], s[i]
 	s[i].heapAt, s[j].heapAt = int32(i), int32(j)
 }
 
 // Push implements heap.Interface.
-func (h *laneHeap) Push(x any) {
-	n := x.(*lane)
-	n.heap, n.heapAt = h, int32(len(h.lanes))
-	h.lanes = append(h.lanes, n)
+func (h *readyListHeap) Push(x any) {
+	n := x.(*readyList)
+	n.heap, n.heapAt = h, int32(len(h.readyLists))
+	h.readyLists = append(h.readyLists, n)
 }
 
 // Pop implements heap.Interface.
-func (h *laneHeap) Pop() any {
-	last := len(h.lanes) - 1
-	n := h.lanes[last]
-	n.heap, h.lanes[last], h.lanes = nil, nil, h.lanes[:last]
+func (h *readyListHeap) Pop() any {
+	last := len(h.readyLists) - 1
+	n := h.readyLists[last]
+	n.heap, h.readyLists[last], h.readyLists = nil, nil, h.readyLists[:last]
 	return n
 }
 
-// below counts up to limit lanes with a head below offset, in the subtree at position i.
-func (h *laneHeap) below(i int, offset uint64, limit int) int {
-	if limit == 0 || i >= len(h.lanes) || h.lanes[i].head >= offset {
+// below counts up to limit ready lists with a head below offset, in the subtree at position i.
+func (h *readyListHeap) below(i int, offset uint64, limit int) int {
+	if limit == 0 || i >= len(h.readyLists) || h.readyLists[i].head >= offset {
 		return 0
 	}
 	n := 1 + h.below(2*i+1, offset, limit-1)
 	return n + h.below(2*i+2, offset, limit-n)
 }
 
-// list adds a ready message to its lane. It reports whether the lane is new. The caller must
-// schedule g unless the message lies behind others of the lane.
+// list adds a ready message to its ready list. It reports whether the ready list is new. The caller must
+// schedule g unless the message lies behind others of the ready list.
 func (gs *groups) list(g *group, offset uint64) (created bool) {
-	n, subqueue := g.lanes, uint8(offset>>subqueueShift)
+	n, subqueue := g.readyLists, uint8(offset>>subqueueShift)
 	for n != nil && n.subqueue != subqueue {
 		n = n.next
 	}
 	if created = n == nil; created {
-		n = &lane{group: g, next: g.lanes, subqueue: subqueue}
-		g.lanes = n
-		gs.laneBytes += laneCost
+		n = &readyList{group: g, next: g.readyLists, subqueue: subqueue}
+		g.readyLists = n
+		gs.readyListBytes += readyListCost
 	}
 	gs.tally(n, -1)
 	if n.skipped.n == 0 || offset > n.skipped.last {
@@ -131,21 +131,21 @@ func (gs *groups) list(g *group, offset uint64) (created bool) {
 }
 
 // unlist removes the lowest entry of n. The caller must schedule the group.
-func (gs *groups) unlist(n *lane) {
+func (gs *groups) unlist(n *readyList) {
 	gs.tally(n, -1)
 	n.pop()
 	gs.tally(n, 1)
 }
 
-func (gs *groups) tally(n *lane, sign int) {
+func (gs *groups) tally(n *readyList, sign int) {
 	gs.listed += sign * n.len()
-	gs.laneBytes += sign * n.bytes()
+	gs.readyListBytes += sign * n.bytes()
 }
 
-// schedule follows a change of g. It puts the lanes where the consumers that may take from them
+// schedule follows a change of g. It puts the ready lists where the consumers that may take from them
 // look, and forgets g if nothing is left to remember.
 func (gs *groups) schedule(g *group) {
-	for at := &g.lanes; *at != nil; {
+	for at := &g.readyLists; *at != nil; {
 		n := *at
 		if h := n.heap; h != nil {
 			if heap.Remove(h, int(n.heapAt)); h.Len() == 0 && h.holder != nil {
@@ -154,7 +154,7 @@ func (gs *groups) schedule(g *group) {
 		}
 		if n.len() == 0 {
 			*at = n.next
-			gs.laneBytes -= laneCost
+			gs.readyListBytes -= readyListCost
 			continue
 		}
 		if n.head, at = n.lowest(), &n.next; gs.admits(g, g.holder) {
@@ -164,7 +164,7 @@ func (gs *groups) schedule(g *group) {
 		}
 		gs.acks.urgent = gs.acks.urgent || g.unsubmitted
 	}
-	if g.lanes == nil && g.inFlight == 0 && g.waits == 0 {
+	if g.readyLists == nil && g.inFlight == 0 && g.waits == 0 {
 		gs.known.remove(g.id)
 		if len(gs.spare) < maxSpareGroups {
 			gs.spare = append(gs.spare, g)
@@ -172,24 +172,24 @@ func (gs *groups) schedule(g *group) {
 	}
 }
 
-func (gs *groups) heapFor(a audience) *laneHeap {
+func (gs *groups) heapFor(a audience) *readyListHeap {
 	if a.holder == nil {
 		return &gs.cursors[a.subqueue].free
 	}
 	h := gs.owed[a]
 	if h == nil {
-		h = &laneHeap{audience: a}
+		h = &readyListHeap{audience: a}
 		gs.owed[a] = h
 	}
 	return h
 }
 
-// sweep removes the stale entries, which expiry, purges and length limits leave in the lanes.
+// sweep removes the stale entries, which expiry, purges and length limits leave in the ready lists.
 func (gs *groups) sweep() {
 	// In the order of the table, removals would crowd the rest into one end of it as it shrinks.
 	all := slices.SortedFunc(gs.known.values, func(a, b *group) int { return cmp.Compare(a.id, b.id) })
 	for _, g := range all {
-		for n := g.lanes; n != nil; n = n.next {
+		for n := g.readyLists; n != nil; n = n.next {
 			gs.tally(n, -1)
 			var kept offsetList
 			for n.len() > 0 {
