@@ -20,7 +20,7 @@ func NewPeerServices() *PeerServices { return &PeerServices{} }
 
 // Register adds the services to r, which must authenticate nodes: callers have all rights.
 func (p *PeerServices) Register(r grpc.ServiceRegistrar) {
-	p.services.register(wrapped{ServiceRegistrar: r, around: p.gate, identify: peerCaller})
+	p.services.register(wrapped{ServiceRegistrar: r, around: p.requireOpen, identify: peerCaller})
 }
 
 // Open lets the services answer for s. It is called once.
@@ -29,8 +29,8 @@ func (p *PeerServices) Open(s *Server) {
 	p.ready.Store(true)
 }
 
-// gate lets methods fail at once until Open is called.
-func (p *PeerServices) gate(method func() error) error {
+// requireOpen lets methods fail at once until Open is called.
+func (p *PeerServices) requireOpen(method func() error) error {
 	if !p.ready.Load() {
 		return status.Error(codes.Unavailable, "the node is starting")
 	}

@@ -150,9 +150,9 @@ type Options struct {
 	// Opened receives the Broker before it joins the cluster, for callers that need the cluster's
 	// ID during Open. May be nil.
 	Opened func(*Broker)
-	// Gate is called when the metadata is current and can be changed. No queue runs until it returns,
+	// BeforeQueues is called when the metadata is current and can be changed. No queue runs until it returns,
 	// and so no timer does. May be nil.
-	Gate func(context.Context, *Broker)
+	BeforeQueues func(context.Context, *Broker)
 	// LogExchange, if not nil, publishes the log as messages. The Broker starts and stops it.
 	LogExchange *events.Log
 	// Logger is slog.Default() if nil.
@@ -317,8 +317,8 @@ func (b *Broker) open(ctx context.Context) error {
 	if err := b.records.store.Unread(); err != nil {
 		return err
 	}
-	if b.opts.Gate != nil {
-		b.opts.Gate(ctx, b)
+	if b.opts.BeforeQueues != nil {
+		b.opts.BeforeQueues(ctx, b)
 	}
 	if err := b.leaders.EndDraining(ctx); err != nil {
 		return fmt.Errorf("cluster: taking node %s back into service: %w", b.opts.NodeID, err)

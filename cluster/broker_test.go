@@ -41,8 +41,8 @@ type testNode struct {
 	conns uint64
 	// opened is Options.Opened.
 	opened func(*Broker)
-	// gate is Options.Gate.
-	gate func(context.Context, *Broker)
+	// beforeQueues is Options.BeforeQueues.
+	beforeQueues func(context.Context, *Broker)
 	// callTimeout is Options.CallTimeout.
 	callTimeout time.Duration
 
@@ -86,7 +86,7 @@ func (n *testNode) start() {
 	n.Broker, err = Open(context.Background(), Options{
 		NodeID:        node,
 		Meta:          meta.Options{Dir: filepath.Join(n.dir, "meta"), Bootstrap: true},
-		Gate:          n.gate,
+		BeforeQueues:  n.beforeQueues,
 		Store:         n.store,
 		Machine:       testdir.Machine,
 		LoopbackUsers: []string{"guest"},

@@ -15,7 +15,7 @@ import (
 func TestRecordsAfterAnAttemptDuringTheStart(t *testing.T) {
 	t.Parallel()
 	n, to := startNode(t), records.Stream{Name: "notes", MaxAge: time.Hour, MaxBytes: 1 << 20}
-	n.gate = func(ctx context.Context, b *Broker) {
+	n.beforeQueues = func(ctx context.Context, b *Broker) {
 		ctx, cancel := context.WithCancel(ctx)
 		cancel()
 		if b.Records().Store().Append(ctx, to, []byte("early")) == nil {

@@ -18,7 +18,7 @@ func (c *Conn) Rabbit43() bool { return c.opts.Rabbit43 != nil && c.opts.Rabbit4
 // Deliveries.mu is held.
 func (o *overdue) suspend(c *Consumer, lo, hi uint64) {
 	o.rests = time.Now().Add(math.MaxInt32 * time.Second)
-	if link, ok := c.Gate.(Link); ok {
+	if link, ok := c.CreditSource.(Link); ok {
 		link.Released(lo, hi)
 	}
 }
@@ -40,7 +40,7 @@ func (d *Deliveries) timeOut(p ackTimeoutKey, set *offsets.Set, timeout time.Dur
 	}
 	d.c.Log.Warn("consumer has timed out, and its messages are requeued", "queue", c.queue, "tag", c.Tag, "timeout", timeout)
 	// A suspended single active consumer would hold up its queue.
-	if _, stays := c.Gate.(Link); !stays || c.Activity() == queue.SingleActive {
+	if _, stays := c.CreditSource.(Link); !stays || c.Activity() == queue.SingleActive {
 		go d.c.Guard(func() { d.dismiss(c, err) }) // it waits for the queue
 	}
 }

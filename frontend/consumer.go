@@ -17,25 +17,25 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck, Gate
+// Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck, CreditSource
 // and Stream; its methods are for the queue and the outbox.
 type Consumer struct {
 	queue.Consumer
-	Gate      Gate // see Subscription
-	handle    queue.Handle
-	queue     string // the queue's name
-	del       *Deliveries
-	quorum    bool          // the queue was a quorum queue when the consumer started
-	relay     bool          // see Subscription.Relay
-	unleased  bool          // see Subscription.Unleased
-	lease     int32         // x-ack-lease in milliseconds, 0 for none, or queue.None for that of the queue
-	timeout   int64         // x-consumer-timeout in milliseconds, or queue.None
-	every     time.Duration // interval of timeout checks; guarded by del.mu
-	announced bool          // Sender.Started was called or is not wanted; guarded by del.mu
-	place     place         // in the channel's limiter; guarded by del.mu
-	ticket    Ticket        // in the outboxLine; guarded by the outbox's lock
-	arguments []byte        // Subscription.Arguments, encoded
-	charged   int           // bytes beside cost.Consumer
+	CreditSource CreditSource // see Subscription
+	handle       queue.Handle
+	queue        string // the queue's name
+	del          *Deliveries
+	quorum       bool          // the queue was a quorum queue when the consumer started
+	relay        bool          // see Subscription.Relay
+	unleased     bool          // see Subscription.Unleased
+	lease        int32         // x-ack-lease in milliseconds, 0 for none, or queue.None for that of the queue
+	timeout      int64         // x-consumer-timeout in milliseconds, or queue.None
+	every        time.Duration // interval of timeout checks; guarded by del.mu
+	announced    bool          // Sender.Started was called or is not wanted; guarded by del.mu
+	place        place         // in the channel's limiter; guarded by del.mu
+	ticket       Ticket        // in the outboxLine; guarded by the outbox's lock
+	arguments    []byte        // Subscription.Arguments, encoded
+	charged      int           // bytes beside cost.Consumer
 
 	// Forbidden is set before Sender.Cancelled if the user has lost the right to read the queue.
 	Forbidden error
@@ -58,8 +58,8 @@ func (c *Consumer) Reserve(from *queue.Consumer, n int) int {
 	if c.del.c.Out.Broken() || !c.admit(from) {
 		return 0 // a NoAck delivery to a broken connection would be lost
 	}
-	if c.Gate != nil {
-		n = c.Gate.Reserve(n)
+	if c.CreditSource != nil {
+		n = c.CreditSource.Reserve(n)
 	}
 	d, allowed := c.del, n
 	var granted int
@@ -75,8 +75,8 @@ func (c *Consumer) Reserve(from *queue.Consumer, n int) int {
 	}
 	d.watchClaims()
 	d.mu.Unlock()
-	if allowed < n && c.Gate != nil {
-		c.Gate.Unreserve(n - allowed)
+	if allowed < n && c.CreditSource != nil {
+		c.CreditSource.Unreserve(n - allowed)
 	}
 	wakeAll(wake)
 	return granted
@@ -84,8 +84,8 @@ func (c *Consumer) Reserve(from *queue.Consumer, n int) int {
 
 // Unreserve implements queue.Receiver.
 func (c *Consumer) Unreserve(_ *queue.Consumer, n int) {
-	if c.Gate != nil {
-		c.Gate.Unreserve(n)
+	if c.CreditSource != nil {
+		c.CreditSource.Unreserve(n)
 	}
 	if c.NoAck {
 		return
@@ -245,8 +245,8 @@ type Subscription struct {
 	// Binding, if set, is how the protocol feeds the queue for a client that has subscribed to an
 	// exchange. The consumer ends when the user may no longer read that way.
 	Binding *cluster.BindingSpec
-	// Gate, if set, paces the consumer. Its channel must have no prefetch limit.
-	Gate Gate
+	// CreditSource, if set, paces the consumer. Its channel must have no prefetch limit.
+	CreditSource CreditSource
 }
 
 func (s *Subscription) tag() string {
@@ -282,8 +282,8 @@ func (d *Deliveries) Consume(name string, m Subscription) (err error) {
 	c.every = d.limitOf(ackTimeoutKey{h, c}).interval()
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
 		Shared: &d.shared, Patient: m.Patient, FailsOver: m.Relay, Unthrottled: m.Unthrottled, Stream: args.Reading}
-	if c.Gate = m.Gate; c.Gate != nil {
-		c.Metered, c.Credit = true, c.Gate.Credit
+	if c.CreditSource = m.CreditSource; c.CreditSource != nil {
+		c.Metered, c.Credit = true, c.CreditSource.Credit
 	}
 	if c.Stream != nil {
 		c.handle = newStreamReader(c, m.Chunks)

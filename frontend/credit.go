@@ -6,10 +6,10 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// Gate is the credit of a consumer whose client grants each delivery, as on a link of AMQP 1.0.
+// CreditSource is the credit of a consumer whose client grants each delivery, as on a link of AMQP 1.0.
 // Unlike a prefetch limit, it does not come back with a settlement. The protocol calls
 // Deliveries.Wake after every change. Queues call the methods with the outbox unlocked.
-type Gate interface {
+type CreditSource interface {
 	// Reserve sets aside credit for up to n deliveries and returns their number. Sender.Send or
 	// Unreserve follows for each.
 	Reserve(n int) int
@@ -18,9 +18,9 @@ type Gate interface {
 	Credit() int
 }
 
-// Link is a Gate that can tell its client more. Its methods must not block.
+// Link is a CreditSource that can tell its client more. Its methods must not block.
 type Link interface {
-	Gate
+	CreditSource
 	// Released reports that the deliveries from lo to hi have timed out, and go back to their queue.
 	Released(lo, hi uint64)
 	// ActivityChanged reports that the result of c.Activity may have changed.
@@ -29,7 +29,7 @@ type Link interface {
 
 // ActivityChanged implements queue.ActivityReceiver.
 func (c *Consumer) ActivityChanged(*queue.Consumer, queue.Activity) {
-	if link, ok := c.Gate.(Link); ok {
+	if link, ok := c.CreditSource.(Link); ok {
 		link.ActivityChanged(c)
 	}
 }
@@ -59,11 +59,11 @@ func (c *Consumer) pending() (bool, error) {
 }
 
 // Withdraw is Cancel for the consumer behind a gate, and also requeues its unsettled deliveries.
-func (d *Deliveries) Withdraw(tag string, g Gate) {
+func (d *Deliveries) Withdraw(tag string, g CreditSource) {
 	d.Cancel(tag)
 	d.mu.Lock()
 	rejected := d.tally.counts[msgstat.Rejected]
-	freed := d.abandon(func(c *Consumer) bool { return c.Gate == g })
+	freed := d.abandon(func(c *Consumer) bool { return c.CreditSource == g })
 	d.tally.counts[msgstat.Rejected] = rejected // these requeues are not the client's
 	wake := d.release(freed)
 	d.mu.Unlock()
@@ -169,15 +169,15 @@ func (d *Deliveries) Annotate(lo, hi uint64, annotations []byte) error {
 
 // OpenReplies starts a consumer of direct replies and returns the name under which it is reached. A
 // channel may have several. Replies for which g has no credit are dropped. None follows stop.
-func (d *Deliveries) OpenReplies(g Gate) (name string, stop func()) {
+func (d *Deliveries) OpenReplies(g CreditSource) (name string, stop func()) {
 	r := d.newReplyConsumer()
-	r.consumer.Gate = g
+	r.consumer.CreditSource = g
 	d.c.srv.replies.add(r)
 	return r.name, func() {
 		d.c.srv.replies.remove(r)
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		r.consumer.Gate = nil
+		r.consumer.CreditSource = nil
 	}
 }
 

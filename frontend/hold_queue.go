@@ -164,15 +164,15 @@ func (h *publishBuffer) serveQueueBuffer(l *queueBuffer) {
 // askRoom returns for how many messages a queue has room. A queue without a leader has none.
 // giveUp, which may be nil, ends the wait for a turn.
 func (h *publishBuffer) askRoom(q *routing.Queue, r queue.RoomRequest, giveUp <-chan struct{}) int {
-	all, gates := max(len(r.Sizes), 1), &h.c.srv.roomGates
-	key := gateKey{q.Def.ID, r.Worker}
+	all, locks := max(len(r.Sizes), 1), &h.c.srv.roomLocks
+	key := roomLockKey{q.Def.ID, r.Worker}
 	if r.Wait {
-		leave, ok := gates.enter(key, q.Def.VHost, h.forced, giveUp)
+		leave, ok := locks.enter(key, q.Def.VHost, h.forced, giveUp)
 		defer leave()
 		if !ok {
 			return 0
 		}
-	} else if gates.inUse(key) {
+	} else if locks.inUse(key) {
 		return 0
 	}
 	if h.isForced() {
@@ -232,47 +232,47 @@ func cutFront(p *queue.Publication, n int) *queue.Publication {
 	return front
 }
 
-// roomGates lets the queue buffers of a node wait at a full queue's leader one at a time, in turn. A full
+// roomLocks lets the queue buffers of a node wait at a full queue's leader one at a time, in turn. A full
 // queue then costs the same however many publishers it holds back.
-type roomGates struct {
+type roomLocks struct {
 	mu    sync.Mutex
-	gates map[gateKey]*roomGate
+	locks map[roomLockKey]*roomLock
 	calls slots.Pool // by vhost, see maxRoomCalls
 }
 
-type gateKey struct {
+type roomLockKey struct {
 	queue  uint64
 	worker bool
 }
 
-type roomGate struct {
+type roomLock struct {
 	turn  chan struct{} // a mutex that is granted in order
 	users int
 }
 
-func (g *roomGates) inUse(key gateKey) bool {
+func (g *roomLocks) inUse(key roomLockKey) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.gates[key] != nil
+	return g.locks[key] != nil
 }
 
 // enter waits for the caller's turn, or until interrupt is closed. ok is false after giveUp.
-func (g *roomGates) enter(key gateKey, vhost string, interrupt, giveUp <-chan struct{}) (leave func(), ok bool) {
+func (g *roomLocks) enter(key roomLockKey, vhost string, interrupt, giveUp <-chan struct{}) (leave func(), ok bool) {
 	g.mu.Lock()
-	if g.gates == nil {
-		g.gates = make(map[gateKey]*roomGate)
+	if g.locks == nil {
+		g.locks = make(map[roomLockKey]*roomLock)
 	}
-	gate := g.gates[key]
-	if gate == nil {
-		gate = &roomGate{turn: make(chan struct{}, 1)}
-		g.gates[key] = gate
+	lock := g.locks[key]
+	if lock == nil {
+		lock = &roomLock{turn: make(chan struct{}, 1)}
+		g.locks[key] = lock
 	}
-	gate.users++
+	lock.users++
 	g.mu.Unlock()
 	var call *slots.Claim // nil without the turn
 	ok = true
 	select {
-	case gate.turn <- struct{}{}:
+	case lock.turn <- struct{}{}:
 		call = g.calls.Request(slots.Owner{Name: vhost}, 1)
 		select {
 		case <-call.Granted():
@@ -287,12 +287,12 @@ func (g *roomGates) enter(key gateKey, vhost string, interrupt, giveUp <-chan st
 	return func() {
 		if call != nil {
 			call.Release()
-			<-gate.turn
+			<-lock.turn
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if gate.users--; gate.users == 0 {
-			delete(g.gates, key)
+		if lock.users--; lock.users == 0 {
+			delete(g.locks, key)
 		}
 	}, ok
 }

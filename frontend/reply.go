@@ -166,7 +166,7 @@ func (r *replyConsumer) deliver(b *block.Block) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	count := b.Count
-	if g := r.consumer.Gate; g != nil {
+	if g := r.consumer.CreditSource; g != nil {
 		count = g.Reserve(count)
 		defer func() { g.Unreserve(count) }()
 	} else if d.reply != r {

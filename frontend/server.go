@@ -47,7 +47,7 @@ type Server struct {
 
 	aside     slots.Pool // see stepAside
 	piles     piles
-	roomGates roomGates
+	roomLocks roomLocks
 	output    outputLine
 
 	failures   recent.Table[application, Failures]
@@ -98,7 +98,7 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 	}
 	s.shaken.L = &s.mu
 	s.aside.Size = 3 * opts.MaxHandshakes
-	s.roomGates.calls.Size = maxRoomCalls
+	s.roomLocks.calls.Size = maxRoomCalls
 	s.unwatch = contain.Watch(s.probeLocks)
 	s.statsOf(&localNames)
 	return s, nil

@@ -171,7 +171,7 @@ func (r *streamReader) Cancelled(*queue.Consumer) {
 	if err != nil {
 		r.c.Fail(err)
 	}
-	if r.c.Cancelled(nil); err != nil && r.chunks == nil && r.c.Gate == nil {
+	if r.c.Cancelled(nil); err != nil && r.chunks == nil && r.c.CreditSource == nil {
 		d.ch.owner.Fail(wire.Errorf(wire.PreconditionFailed, "queue '%s' in vhost '%s': %v", r.c.queue, d.c.VHost, err))
 	}
 }

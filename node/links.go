@@ -25,7 +25,7 @@ func (n *Node) openLinks(b *cluster.Broker) {
 	federation.Register(n.jobs)
 	n.standby = standby.New(&n.jobs.Dialer, n.peers, n.log)
 	n.standby.Memory = n.input.Memory
-	n.standby.Configuration = &n.gate
+	n.standby.Configuration = &n.startup
 	n.jobs.Register(n.standby.Kind())
 }
 

@@ -4,7 +4,7 @@
 // commands to stop, reset or join, which replace one Node with another in the same process.
 //
 // A node learns whether its cluster is a primary or a standby before it acts. All that it does unasked
-// passes the gate in gate.go: timers, links, and what its configuration declares.
+// passes the startup in startup.go: timers, links, and what its configuration declares.
 //
 // cmd/brokerd and tests call it. No message passes through it.
 package node
@@ -67,7 +67,7 @@ type Node struct {
 	broker  *cluster.Broker
 	jobs    *link.Supervisor
 	standby *standby.Service
-	gate    gate
+	startup startup
 	server  *frontend.Server
 	memory  *queue.Memory
 	spans   *spans.Tracer // nil without a collector
@@ -136,7 +136,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if err != nil {
 		return nil, err
 	}
-	n.gate.open()
+	n.startup.open()
 	n.logs.Started()
 	n.phase.Store(phaseServing)
 	return n, nil
@@ -153,7 +153,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		log = logExchange.Logger()
 	}
 	n.log = log
-	n.gate.node = n
+	n.startup.node = n
 	invariant.LogTo(log)
 	contain.LogTo(log)
 	n.live.Store(cfg)
@@ -246,7 +246,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Groups:         replicas,
 		RabbitTools:    cfg.Admin.LikeRabbitMQ,
 		Opened:         n.clustered.Store, Machine: cfg.Machine,
-		Gate: n.gate.learnRole,
+		BeforeQueues: n.startup.learnRole,
 		Meta: meta.Options{
 			Dir:             metadataDir(n.dir.Path()),
 			HistoryBytes:    cfg.Memory.Limit / 64,
@@ -295,7 +295,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	if err := n.openLogins(); err != nil {
 		return nil, err
 	}
-	if err := n.gate.provision(ctx); err != nil {
+	if err := n.startup.provision(ctx); err != nil {
 		return nil, err
 	}
 	imported()

@@ -35,7 +35,7 @@ const (
 	// it; see compactor.leftovers.
 	lineNotDeleted = "while deleting file: %s, err: %v"
 	// lineTableBuilt precedes the creation of each table of a compaction, unless it has no keys.
-	// linePartBuilt follows the last table of one part of a compaction. The gate needs both, because
+	// linePartBuilt follows the last table of one part of a compaction. The guard needs both, because
 	// levelsController.subcompact defers Done(err) while err is still nil: it drops the error of
 	// CreateTable, and the keys of that table with it.
 	lineTableBuilt = "[%d] LOG Compact. Added %d keys. Skipped %d keys. Iteration took: %v"
@@ -60,11 +60,11 @@ func (b badgerLog) Debugf(format string, args ...any) {
 		s.awaitNextMemtable()
 	case lineTableBuilt:
 		if args[1] != uint64(0) {
-			s.gate.begun()
+			s.compactionGuard.begun()
 		}
 		s.touchDiscards() // the last chance before Badger writes its counts
 	case linePartBuilt:
-		s.gate.verify(s.opt.tableWait)
+		s.compactionGuard.verify(s.opt.tableWait)
 	}
 }
 
@@ -193,7 +193,7 @@ func storeOf(fd, prot int) (*Store, string) {
 // beforeMap returns when Badger can write to a file of which it is about to map length bytes. It
 // runs on Badger's goroutine.
 func (s *Store) beforeMap(name string, length int64) {
-	s.gate.armed.Store(true)
+	s.compactionGuard.armed.Store(true)
 	if s.opt.onMap != nil {
 		s.opt.onMap(name)
 	}
@@ -222,7 +222,7 @@ func (s *Store) afterMap(m *mapping) {
 			s.opt.onTouch()
 		}
 		if calledBy(compactionFunc) {
-			s.gate.mapped(m.name)
+			s.compactionGuard.mapped(m.name)
 		}
 	case ext == ".mem":
 		if s.maps.keys.Store(m); s.keyLog != nil {
@@ -238,7 +238,7 @@ func (s *Store) afterMap(m *mapping) {
 }
 
 // compactionFunc is on the stack of a goroutine that creates a table for a compaction. A flush may
-// create one at the same time, with the same kind of name, and the gate must not count that.
+// create one at the same time, with the same kind of name, and the guard must not count that.
 const compactionFunc = ".(*levelsController).subcompact"
 
 // calledBy reports whether the name of a function on this goroutine's stack contains part.

@@ -91,7 +91,7 @@ func TestHookForUndeletedLog(t *testing.T) {
 	checkGoesOn(t, h.Store, h.stored)
 }
 
-// TestHooksOfCompaction requires that the gate shuts for the table of a compaction, and opens after
+// TestHooksOfCompaction requires that the guard shuts for the table of a compaction, and opens after
 // the sync of that table and no other.
 func TestHooksOfCompaction(t *testing.T) {
 	t.Parallel()
@@ -102,7 +102,7 @@ func TestHooksOfCompaction(t *testing.T) {
 		return nil
 	}}, func(h *hooked, format string) {
 		if format == linePartBuilt {
-			shut.Store(h.gate.shut())
+			shut.Store(h.compactionGuard.shut())
 		}
 	})
 	defer closeStore(t, h.Store)
@@ -111,7 +111,7 @@ func TestHooksOfCompaction(t *testing.T) {
 	_, ofFlush := synced.Load("000001.sst")
 	_, ofCompaction := synced.Load("000002.sst")
 	if !shut.Load() || ofFlush || !ofCompaction {
-		t.Errorf("the gate has shut: %t; it has synced the table of the flush: %t, and of the compaction: %t", shut.Load(), ofFlush, ofCompaction)
+		t.Errorf("the guard has shut: %t; it has synced the table of the flush: %t, and of the compaction: %t", shut.Load(), ofFlush, ofCompaction)
 	}
 }
 

@@ -100,16 +100,16 @@ func (c *compactor) compact(s *Store) error {
 	if err := s.cacheTables(); err != nil {
 		return err
 	}
-	if err := s.gate.reset(); err != nil {
+	if err := s.compactionGuard.reset(); err != nil {
 		return err
 	}
 	if err := s.allocateDiscards(); err != nil {
 		return err
 	}
 	if err := s.db.Flatten(1); err != nil {
-		if s.gate.shut() && s.FreeBytes() < s.opt.MinFree {
+		if s.compactionGuard.shut() && s.FreeBytes() < s.opt.MinFree {
 			err = ErrNoSpace
-		} else if s.gate.shut() {
+		} else if s.compactionGuard.shut() {
 			err = errors.New("a table could not be created or synced")
 		}
 		return fmt.Errorf("compacting: %w", err)

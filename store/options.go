@@ -166,7 +166,7 @@ func (o Options) Validate() error {
 // badgerOptions returns the options of the database.
 func (s *Store) badgerOptions() badger.Options {
 	o := &s.opt
-	b := badger.DefaultOptions(s.gate.dir())
+	b := badger.DefaultOptions(s.compactionGuard.dir())
 	b.ValueDir = s.values
 	b.Logger = badgerLog{s}
 	b.BypassLockGuard = true // see lockDir

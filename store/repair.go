@@ -71,7 +71,7 @@ func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 	if err := removeCleanMark(s.opt.Dir); err != nil {
 		return nil, err
 	}
-	if err := s.gate.reset(); err != nil {
+	if err := s.compactionGuard.reset(); err != nil {
 		return nil, err
 	}
 	if !d.clean {

@@ -29,7 +29,7 @@ import (
 //	MANIFEST, DISCARD      with each table, and before each compaction
 //
 // beforeMap is in badger_hooks.go. A compaction that cannot even create a table is stopped by the
-// gate (gate.go).
+// guard (compaction_guard.go).
 //
 // Allocation is no guarantee. Some file systems have none, and one that copies on write needs new
 // space whenever a page changes. Open turns that off on btrfs (overwriteInPlace). This covers an

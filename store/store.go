@@ -76,10 +76,10 @@ type Store struct {
 	janitor janitor
 	pager   pager
 
-	compactor compactor
-	gate      gate
-	unwatch   func() // ends watchMaps
-	maps      mappings
+	compactor       compactor
+	compactionGuard compactionGuard
+	unwatch         func() // ends watchMaps
+	maps            mappings
 	// copiesOnWrite says that the file system may give a page new space whenever it changes.
 	copiesOnWrite bool
 	inPlace       bool // see overwriteInPlace
@@ -139,7 +139,7 @@ func Open(opt Options) (*Store, error) {
 		done:    make(chan struct{}),
 	}
 	s.SetReferenceBytes(opt.ReferenceBytes)
-	s.gate.path, s.gate.retry, s.gate.datasync = filepath.Join(opt.Dir, gateName), s.retry, opt.datasync
+	s.compactionGuard.path, s.compactionGuard.retry, s.compactionGuard.datasync = filepath.Join(opt.Dir, guardDirName), s.retry, opt.datasync
 	if err := s.open(); err != nil {
 		return nil, fmt.Errorf("store: opening %s: %w", opt.Dir, err)
 	}
@@ -318,7 +318,7 @@ func (s *Store) close() {
 		s.closeErr = fmt.Errorf("store: closing %s: %w", s.opt.Dir, *err)
 		return
 	}
-	err := errors.Join(s.mark.close(), s.gate.reset(), s.db.Close())
+	err := errors.Join(s.mark.close(), s.compactionGuard.reset(), s.db.Close())
 	s.unwatch()
 	if err == nil && !s.crashed.Load() && !s.markLost.Load() {
 		err = putCleanMark(s.opt.Dir)

@@ -23,13 +23,13 @@ import (
 // carries Raft's current term and leader; if they change in the meantime, Raft rejects it as stale.
 type commitNotifier struct {
 	*raftpulse.Transport
-	log    *raftlag.Log
-	state  func() *State
-	gate   gate
-	wake   chan struct{} // capacity 1
-	wg     sync.WaitGroup
-	raft   atomic.Pointer[raft.Raft] // nil until start
-	stored atomic.Uint64             // last stored index; Raft's LastIndex lags slightly behind it
+	log         *raftlag.Log
+	state       func() *State
+	memberGuard memberGuard
+	wake        chan struct{} // capacity 1
+	wg          sync.WaitGroup
+	raft        atomic.Pointer[raft.Raft] // nil until start
+	stored      atomic.Uint64             // last stored index; Raft's LastIndex lags slightly behind it
 
 	mu          sync.Mutex
 	index, term uint64 // the greatest entry that callers wait for
@@ -45,8 +45,8 @@ type commitNotifier struct {
 const notifyTimeout = 500 * time.Millisecond
 
 // newCommitNotifier starts to pass on the messages of a transport.
-func newCommitNotifier(t raft.Transport, log *raftlag.Log, state func() *State, g gate) *commitNotifier {
-	n := &commitNotifier{log: log, state: state, gate: g, wake: make(chan struct{}, 1), followed: make(map[raft.ServerID]uint64)}
+func newCommitNotifier(t raft.Transport, log *raftlag.Log, state func() *State, g memberGuard) *commitNotifier {
+	n := &commitNotifier{log: log, state: state, memberGuard: g, wake: make(chan struct{}, 1), followed: make(map[raft.ServerID]uint64)}
 	n.Transport = raftpulse.NewTransport(t, n.admit, g.barred)
 	return n
 }
@@ -55,7 +55,7 @@ func newCommitNotifier(t raft.Transport, log *raftlag.Log, state func() *State, 
 func (n *commitNotifier) AppendEntries(id raft.ServerID, target raft.ServerAddress, r *raft.AppendEntriesRequest,
 	response *raft.AppendEntriesResponse) error {
 	now := n.nextRequest()
-	err := n.Transport.AppendEntries(id, target, n.gate.fork.Tag(r), response)
+	err := n.Transport.AppendEntries(id, target, n.memberGuard.fork.Tag(r), response)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (n *commitNotifier) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 // RequestVote implements raft.Transport. Every election needs it, whatever the pre-vote said.
 func (n *commitNotifier) RequestVote(id raft.ServerID, target raft.ServerAddress, r *raft.RequestVoteRequest,
 	response *raft.RequestVoteResponse) error {
-	if !n.gate.mayVote(string(id)) { // first: it may raise the fence
+	if !n.memberGuard.mayVote(string(id)) { // first: it may raise the fence
 		return errUnvouched
 	}
 	return n.Transport.RequestVote(id, target, r, response)
@@ -111,9 +111,9 @@ func (n *commitNotifier) Close() error {
 	return n.Transport.Close()
 }
 
-// admit filters an incoming message through the gate, skipApplied and skipSnapshot.
+// admit filters an incoming message through the guard, skipApplied and skipSnapshot.
 func (n *commitNotifier) admit(rpc *raft.RPC) bool {
-	if !n.gate.admit(rpc) {
+	if !n.memberGuard.admit(rpc) {
 		return false
 	}
 	n.log.Admit(rpc) // first: an entry that is applied may not be synced yet
@@ -216,7 +216,7 @@ func (n *commitNotifier) electOther(id string) error {
 
 // elect makes this member start an election.
 func (n *commitNotifier) elect() {
-	if n.gate.barred() != nil {
+	if n.memberGuard.barred() != nil {
 		return
 	}
 	n.wg.Go(func() { n.Inject(&timeoutNow, n.Closed()) })

@@ -46,7 +46,7 @@ func (g *Group) handle(ctx context.Context, m *metav1.ForwardRequest) *metav1.Fo
 	case *metav1.ForwardRequest_Member:
 		return &metav1.ForwardResponse{Error: encodeError(g.changeMember(ctx, k.Member.GetId(), k.Member.GetRemove()))}
 	case *metav1.ForwardRequest_Status:
-		if err := g.commits.gate.barred(); err != nil { // so that it is not chosen to lead
+		if err := g.commits.memberGuard.barred(); err != nil { // so that it is not chosen to lead
 			return &metav1.ForwardResponse{Error: encodeError(err)}
 		}
 		return &metav1.ForwardResponse{Index: g.State().Index(), LastIndex: g.raft.LastIndex()}

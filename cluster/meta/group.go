@@ -123,7 +123,7 @@ func Open(o Options) (*Group, error) {
 	g.fork = g.newGuard()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.leaders.init()
-	g.commits = newCommitNotifier(o.Transport, log, g.State, gate{guard, g.fork, g.fsm, o.Witnesses})
+	g.commits = newCommitNotifier(o.Transport, log, g.State, memberGuard{guard, g.fork, g.fsm, o.Witnesses})
 	err = g.startRaft()
 	g.fork.Start(g.raft)
 	if err != nil {

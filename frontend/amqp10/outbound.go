@@ -121,7 +121,7 @@ func (o *outbound) room(n int) int {
 	return int(min(granted, int64(cmp.Or(w.room, w.reopened))))
 }
 
-// Reserve implements frontend.Gate.
+// Reserve implements frontend.CreditSource.
 func (o *outbound) Reserve(n int) int {
 	o.s.conn.Out.Lock()
 	defer o.s.conn.Out.UnlockForFlush()
@@ -130,7 +130,7 @@ func (o *outbound) Reserve(n int) int {
 	return n
 }
 
-// Unreserve implements frontend.Gate.
+// Unreserve implements frontend.CreditSource.
 func (o *outbound) Unreserve(n int) {
 	o.s.conn.Out.Lock()
 	defer o.s.conn.Out.UnlockAndWrite()
@@ -138,7 +138,7 @@ func (o *outbound) Unreserve(n int) {
 	o.answer()
 }
 
-// Credit implements frontend.Gate.
+// Credit implements frontend.CreditSource.
 func (o *outbound) Credit() int {
 	o.s.conn.Out.Lock()
 	defer o.s.conn.Out.UnlockForFlush()
@@ -150,7 +150,7 @@ func (*session) Started(*frontend.Consumer) {}
 
 // Send implements frontend.Sender. Records that differ only in their bodies are converted once.
 func (s *session) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
-	o, head := to.Gate.(*outbound), s.conn.head
+	o, head := to.CreditSource.(*outbound), s.conn.head
 	d := convert.Delivery{Redelivered: p.Redelivered, Failures: p.Failures, FromStream: to.Stream != nil,
 		LikeRabbitMQ: s.conn.LikeRabbitMQ()}
 	var r block.Record
@@ -184,7 +184,7 @@ func (s *session) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 
 // Cancelled implements frontend.Sender.
 func (s *session) Cancelled(c *frontend.Consumer) {
-	o := c.Gate.(*outbound)
+	o := c.CreditSource.(*outbound)
 	forbidden := c.Forbidden
 	s.later(func() { o.close(cmp.Or(forbidden, o.errLost(c.QueueID(), c.Failure())), true) })
 }

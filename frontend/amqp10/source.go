@@ -78,7 +78,7 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 	if err != nil {
 		return err
 	}
-	sub := frontend.Subscription{Tag: a.Name, NoAck: a.SendMode == wire10.SendSettled, Silent: true, Gate: o, Binding: binding}
+	sub := frontend.Subscription{Tag: a.Name, NoAck: a.SendMode == wire10.SendSettled, Silent: true, CreditSource: o, Binding: binding}
 	if sub.Arguments, err = consumerArguments(a.Properties); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (l exchangeLink) declareBuffer(ctx context.Context, s *session) error {
 
 // detour catches what is published while the buffer is replaced:
 //
-//	gate -> relay exchange -> buffer
+//	mirror exchange -> relay exchange -> buffer
 //	          or, as its alternate: spare exchange -> spare queue
 //
 // The one binding from the relay to the buffer decides which queue gets a message, so none is missed
@@ -65,8 +65,8 @@ func (d detour) declare(ctx context.Context) error {
 	return d.s.call(ctx, &wire.QueueBind{Queue: d.spare, Exchange: d.spare})
 }
 
-// atGates calls f with each gate. Usually only one of them exists.
-func (d detour) atGates(f func(gate string) error) error {
+// forMirrorExchanges calls f with each mirror exchange. Usually only one of them exists.
+func (d detour) forMirrorExchanges(f func(mirrorExchange string) error) error {
 	for _, suffix := range []string{" A", " B"} {
 		if err := f(d.buffer + suffix); err != nil && !link.HasCode(err, wire.NotFound) {
 			return err
@@ -88,8 +88,8 @@ func (d detour) replaceBuffer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.atGates(func(gate string) error {
-		return d.s.call(ctx, &wire.ExchangeBind{Source: gate, Destination: d.relay}, &wire.QueueUnbind{Queue: d.buffer, Exchange: gate})
+	if err := d.forMirrorExchanges(func(mirrorExchange string) error {
+		return d.s.call(ctx, &wire.ExchangeBind{Source: mirrorExchange, Destination: d.relay}, &wire.QueueUnbind{Queue: d.buffer, Exchange: mirrorExchange})
 	}); err != nil {
 		return err
 	}
@@ -110,7 +110,9 @@ func (d detour) finish(ctx context.Context) error {
 	if err := d.s.call(ctx, &wire.QueueBind{Queue: d.buffer, Exchange: d.relay}); err != nil {
 		return err
 	}
-	if err := d.atGates(func(gate string) error { return d.s.call(ctx, &wire.QueueBind{Queue: d.buffer, Exchange: gate}) }); err != nil {
+	if err := d.forMirrorExchanges(func(mirrorExchange string) error {
+		return d.s.call(ctx, &wire.QueueBind{Queue: d.buffer, Exchange: mirrorExchange})
+	}); err != nil {
 		return err
 	}
 	if err := d.drain(ctx, d.spare, d.buffer); err != nil {

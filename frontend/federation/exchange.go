@@ -44,7 +44,7 @@ func (l exchangeLink) run(ctx context.Context, s *session) (err error) {
 	if err := l.declareBuffer(ctx, s); err != nil {
 		return err
 	}
-	g, err := l.switchGates(ctx, s)
+	g, err := l.switchMirrorExchanges(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue strin
 	entry := slices.Concat(l.origin(s), s.there.Fields())
 	pump.DropUnroutable = func() bool { return true } // its binding was removed while it travelled
 	pump.Transform = func(m *link.Message) (bool, error) {
-		// The gate has checked this already, unless it is a fanout.
+		// The mirror exchange has checked this already, unless it is a fanout.
 		var view wire.PropertyView
 		if err := wire.ScanProperties(m.Properties, &view); err != nil || !s.here.Admits(view.Headers, s.maxHops) {
 			return false, err
@@ -97,7 +97,7 @@ func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue strin
 
 const cleanUpTimeout = 5 * time.Second
 
-// cleanUp deletes the buffer, and with it the gate, once no link will read it again. The buffer
+// cleanUp deletes the buffer, and with it the mirror exchange, once no link will read it again. The buffer
 // outlives restarts, moves and failures. If the link continues under another address or cluster
 // name, its backlog is still wanted, so the buffer is deleted only if it is empty.
 func (l exchangeLink) cleanUp(ctx context.Context, s *session) error {
@@ -118,7 +118,7 @@ func (l exchangeLink) cleanUp(ctx context.Context, s *session) error {
 	d := l.detour(s)
 	if continues {
 		return errors.Join(
-			d.atGates(func(gate string) error { return s.call(ctx, &wire.ExchangeDelete{Exchange: gate}) }),
+			d.forMirrorExchanges(func(mirrorExchange string) error { return s.call(ctx, &wire.ExchangeDelete{Exchange: mirrorExchange}) }),
 			s.call(ctx, &wire.QueueDelete{Queue: d.buffer, IfUnused: true, IfEmpty: true}))
 	}
 	return errors.Join(s.call(ctx, &wire.QueueDelete{Queue: d.buffer}), d.remove(ctx))

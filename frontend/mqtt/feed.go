@@ -48,7 +48,7 @@ type feed struct {
 	takings
 }
 
-// source is the consumer of one queue. It implements frontend.Gate.
+// source is the consumer of one queue. It implements frontend.CreditSource.
 type source struct {
 	feed   *feed
 	queue  string
@@ -106,7 +106,7 @@ func newFeed(c *conn) (f *feed, err error) {
 func (f *feed) consume(s *source, prefetch int) error {
 	s.feed = f
 	f.channel.Deliveries.SetPrefetch(uint16(min(prefetch, f.conn.window.size)), false, func() {})
-	err := f.channel.Deliveries.Consume(s.queue, frontend.Subscription{Tag: s.queue, Exclusive: s.own, Silent: true, Unleased: true, Gate: s,
+	err := f.channel.Deliveries.Consume(s.queue, frontend.Subscription{Tag: s.queue, Exclusive: s.own, Silent: true, Unleased: true, CreditSource: s,
 		Relay: s.shared == nil})
 	if err == nil {
 		f.sources[s.queue] = s
@@ -114,7 +114,7 @@ func (f *feed) consume(s *source, prefetch int) error {
 	return err
 }
 
-// Reserve implements frontend.Gate.
+// Reserve implements frontend.CreditSource.
 func (s *source) Reserve(n int) int {
 	f := s.feed
 	f.conn.Out.Lock()
@@ -128,10 +128,10 @@ func (s *source) Reserve(n int) int {
 	return 0
 }
 
-// Unreserve implements frontend.Gate.
+// Unreserve implements frontend.CreditSource.
 func (*source) Unreserve(int) {}
 
-// Credit implements frontend.Gate. The prefetch limit paces a leader on another node.
+// Credit implements frontend.CreditSource. The prefetch limit paces a leader on another node.
 func (*source) Credit() int { return math.MaxInt / 2 }
 
 // Started implements frontend.Sender.
@@ -157,7 +157,7 @@ func (f *feed) Waiting() {
 
 // Send implements frontend.Sender.
 func (f *feed) Send(c *frontend.Consumer, firstTag uint64, p *queue.Piece) {
-	if s := c.Gate.(*source); s.handle == nil {
+	if s := c.CreditSource.(*source); s.handle == nil {
 		s.handle = c.Handle()
 	}
 	rest, flights, tags := p.Records, make([]flight, p.Count), make([]uint64, p.Count)
@@ -165,7 +165,7 @@ func (f *feed) Send(c *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 		n := min(block.RecordLen(rest), len(rest))
 		m := &flights[i]
 		tags[i] = firstTag + i
-		*m = flight{from: c.Gate.(*source), offset: p.First + i, tags: tags[i : i+1 : i+1],
+		*m = flight{from: c.CreditSource.(*source), offset: p.First + i, tags: tags[i : i+1 : i+1],
 			record: rest[:n], tail: p.Tail, buffer: p.Buffer, delivery: delivery{dup: p.Redelivered}}
 		if rest = rest[n:]; !m.from.own || f.persistent.arrived(m) {
 			f.line, f.bytes = append(f.line, m), f.bytes+n+len(p.Tail)

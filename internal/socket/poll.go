@@ -7,10 +7,10 @@ import (
 	"syscall"
 )
 
-// gate blocks goroutines until the Go runtime has polled the network, which makes every goroutine
+// pollBarrier blocks goroutines until the Go runtime has polled the network, which makes every goroutine
 // with pending input runnable. A goroutine writes to a pipe and then parks until it is readable;
 // only a poll can wake it.
-type gate struct {
+type pollBarrier struct {
 	open func() (loop, error)
 
 	mu sync.Mutex
@@ -26,11 +26,11 @@ type loop interface {
 	syscall.Conn
 }
 
-// network is the gate of the process, which has one poller.
-var network = gate{open: openLoop}
+// network is the barrier of the process, which has one poller.
+var network = pollBarrier{open: openLoop}
 
 // poll waits until the network was polled. The first goroutine that waits does so for all.
-func (g *gate) poll() {
+func (g *pollBarrier) poll() {
 	g.mu.Lock()
 	if w := g.waiting; w != nil {
 		g.mu.Unlock()
@@ -52,7 +52,7 @@ func (g *gate) poll() {
 }
 
 // wait is poll for one goroutine at a time. It returns false when it cannot.
-func (g *gate) wait() bool {
+func (g *pollBarrier) wait() bool {
 	if g.loop == nil {
 		l, err := g.open()
 		if err != nil {

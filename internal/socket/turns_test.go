@@ -16,7 +16,7 @@ func TestPollWakesReaders(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, open := range map[string]func() (loop, error){"own": openLoop, "datagrams": openDatagrams} {
 		t.Run(name, func(t *testing.T) {
-			g := &gate{open: open}
+			g := &pollBarrier{open: open}
 			for round := range 100 {
 				if polls := pollsToWake(t, g); polls > 5 {
 					t.Fatalf("round %d: somebody who had something to read had a turn after %d polls", round, polls)
@@ -28,7 +28,7 @@ func TestPollWakesReaders(t *testing.T) {
 
 // pollsToWake has a goroutine wait for something to read, and returns after how many polls it goes
 // on. It makes no system call, in which the machine could hold it up.
-func pollsToWake(t *testing.T, g *gate) (polls int) {
+func pollsToWake(t *testing.T, g *pollBarrier) (polls int) {
 	c, err := openLoop()
 	if err != nil {
 		t.Fatal(err)
@@ -57,11 +57,11 @@ func pollsToWake(t *testing.T, g *gate) (polls int) {
 
 // Without a pipe everybody goes on all the same.
 func TestPollWithoutLoop(t *testing.T) {
-	g := &gate{open: func() (loop, error) { return nil, errors.New("no descriptors") }}
+	g := &pollBarrier{open: func() (loop, error) { return nil, errors.New("no descriptors") }}
 	g.poll()
 	g.open = openLoop
 	if !g.wait() {
-		t.Error("the gate does not recover")
+		t.Error("the barrier does not recover")
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfork"
 )
 
-// gate keeps a member out of elections and majorities while it has lost data, once it cannot
+// memberGuard keeps a member out of elections and majorities while it has lost data, once it cannot
 // apply the log, and away from a leader with another history.
-type gate struct {
+type memberGuard struct {
 	fence     *raftfence.Fence
 	fork      *raftfork.Guard
 	fsm       *fsm
@@ -21,7 +21,7 @@ type gate struct {
 }
 
 // admit reports whether Raft may see an incoming message. If not, admit has answered it.
-func (g gate) admit(rpc *raft.RPC) bool {
+func (g memberGuard) admit(rpc *raft.RPC) bool {
 	if err := g.fsm.failure(); err != nil {
 		var refusal any
 		if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok { // a pipeline reads it despite the error
@@ -50,7 +50,9 @@ func (g gate) admit(rpc *raft.RPC) bool {
 	return g.fence.Admit(rpc) && g.fork.Admit(rpc)
 }
 
-func (g gate) mayVote(member string) bool { return g.witnesses == nil || g.witnesses.MayVote(member) }
+func (g memberGuard) mayVote(member string) bool {
+	return g.witnesses == nil || g.witnesses.MayVote(member)
+}
 
 var (
 	errUnvouched  = errors.New("this member does not know yet whether it runs on an older copy of its data")
@@ -58,4 +60,4 @@ var (
 )
 
 // barred returns why the member must not stand for election, nil if it may.
-func (g gate) barred() error { return cmp.Or(g.fsm.failure(), g.fence.Err(), g.fork.Err()) }
+func (g memberGuard) barred() error { return cmp.Or(g.fsm.failure(), g.fence.Err(), g.fork.Err()) }

@@ -13,7 +13,7 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 )
 
-// gate holds back what a node does unasked until it knows its cluster's role. A start passes it in
+// startup holds back what a node does unasked until it knows its cluster's role. A start passes it in
 // three steps:
 //
 //  1. learnRole, before any queue runs. The queues then start with the role, and run timers only if
@@ -23,7 +23,7 @@ import (
 //     this far, and its first two steps ask and declare nothing.
 //
 // A later change of the role imports no file, because that could revive users or discard messages.
-type gate struct {
+type startup struct {
 	node *Node
 	// unshared are the configured shovels that the pair has not had during this run. Any other that is
 	// missing was removed by a later configuration than this node's. followRole owns it.
@@ -40,10 +40,10 @@ const (
 	provisionPause = 30 * time.Second
 )
 
-// learnRole implements cluster.Options.Gate. The metadata of a primary does not show that its standby
+// learnRole implements cluster.Options.BeforeQueues. The metadata of a primary does not show that its standby
 // was promoted meanwhile. The answer needs no valid password or certificate. Without one the primary
 // goes on: it never depends on its standby.
-func (g *gate) learnRole(ctx context.Context, b *cluster.Broker) {
+func (g *startup) learnRole(ctx context.Context, b *cluster.Broker) {
 	n := g.node
 	n.openLinks(b)
 	n.standby.Greet(ctx)
@@ -57,7 +57,7 @@ func (g *gate) learnRole(ctx context.Context, b *cluster.Broker) {
 }
 
 // provision declares what the configuration asks for, if the cluster serves.
-func (g *gate) provision(ctx context.Context) error {
+func (g *startup) provision(ctx context.Context) error {
 	n := g.node
 	if n.cfg.Rejoining {
 		return nil
@@ -90,7 +90,7 @@ func (g *gate) provision(ctx context.Context) error {
 }
 
 // open starts the links, and follows the role until the node stops.
-func (g *gate) open() {
+func (g *startup) open() {
 	n := g.node
 	n.jobs.Start(n.server)
 	if g.digest == "" && len(n.cfg.Links.Shovels) == 0 {
@@ -104,7 +104,7 @@ func (g *gate) open() {
 	})
 }
 
-func (g *gate) followRole(ctx context.Context) {
+func (g *startup) followRole(ctx context.Context) {
 	n := g.node
 	g.unshared = slices.Clone(n.cfg.Links.Shovels)
 	for served := g.served; ctx.Err() == nil; {
@@ -128,7 +128,7 @@ func (g *gate) followRole(ctx context.Context) {
 }
 
 // provideFor does what a cluster needs that has begun or ceased to serve.
-func (g *gate) provideFor(ctx context.Context, serves bool) error {
+func (g *startup) provideFor(ctx context.Context, serves bool) error {
 	n := g.node
 	if !serves {
 		if g.digest == "" {
@@ -144,7 +144,7 @@ func (g *gate) provideFor(ctx context.Context, serves bool) error {
 }
 
 // noteShared updates unshared.
-func (g *gate) noteShared() {
+func (g *startup) noteShared() {
 	n := g.node
 	role := n.broker.State().Pairing().Role
 	if len(g.unshared) == 0 || role == meta.Unpaired {
@@ -160,14 +160,14 @@ func (g *gate) noteShared() {
 }
 
 // Prepare implements standby.Configuration.
-func (g *gate) Prepare(ctx context.Context) {
+func (g *startup) Prepare(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, prepareTime)
 	defer cancel()
 	g.redeclare(ctx)
 }
 
 // redeclare declares the missing temporary objects of the definitions, as a restart does.
-func (g *gate) redeclare(ctx context.Context) {
+func (g *startup) redeclare(ctx context.Context) {
 	n := g.node
 	if g.digest == "" {
 		return
@@ -183,7 +183,7 @@ func (g *gate) redeclare(ctx context.Context) {
 }
 
 // Declared implements standby.Configuration.
-func (g *gate) Declared(ctx context.Context, s *meta.State) func(meta.Entity) bool {
+func (g *startup) Declared(ctx context.Context, s *meta.State) func(meta.Entity) bool {
 	inFile, err := definitions.Declared(ctx, g.node.definitionsPath())
 	if err != nil { // without a file, nothing is known to come from it
 		inFile = func(meta.Entity) bool { return false }

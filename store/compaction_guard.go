@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// gate keeps a compaction from losing keys. If Badger cannot create or sync one of the new tables,
+// compactionGuard keeps a compaction from losing keys. If Badger cannot create or sync one of the new tables,
 // it ignores the error and deletes the old tables anyway.
 //
 // It does give up a compaction if it cannot open its directory afterwards, to sync it. So Badger
-// knows that directory as "gate/..", and the empty subdirectory exists only while every table that
+// knows that directory as "guard/..", and the empty subdirectory exists only while every table that
 // the compaction has begun is whole and durable. Badger cleans all other paths, which removes the
-// detour. badger_hooks.go tells the gate what a compaction does.
-type gate struct {
+// detour. badger_hooks.go tells the guard what a compaction does.
+type compactionGuard struct {
 	path     string
 	retry    func(func() error)
 	datasync func(*os.File) error
-	armed    atomic.Bool // the store sees Badger's memory maps; without that the gate stays open
+	armed    atomic.Bool // the store sees Badger's memory maps; without that the guard stays open
 
 	mu      sync.Mutex
 	missing int // tables of the running compaction that are not known to be durable
@@ -31,13 +31,13 @@ type gate struct {
 	files []*os.File
 }
 
-const gateName = "gate"
+const guardDirName = "gate"
 
 // dir returns the store's directory as Badger knows it.
-func (g *gate) dir() string { return g.path + string(filepath.Separator) + ".." }
+func (g *compactionGuard) dir() string { return g.path + string(filepath.Separator) + ".." }
 
-// reset opens the gate. No compaction may be running.
-func (g *gate) reset() error {
+// reset opens the guard. No compaction may be running.
+func (g *compactionGuard) reset() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, f := range g.files {
@@ -51,13 +51,13 @@ func (g *gate) reset() error {
 }
 
 // shut reports whether a compaction would be given up now.
-func (g *gate) shut() bool {
+func (g *compactionGuard) shut() bool {
 	_, err := os.Stat(g.path)
 	return errors.Is(err, fs.ErrNotExist)
 }
 
 // begun is called before Badger creates a table of a compaction.
-func (g *gate) begun() {
+func (g *compactionGuard) begun() {
 	if !g.armed.Load() {
 		return
 	}
@@ -68,7 +68,7 @@ func (g *gate) begun() {
 }
 
 // mapped is called before Badger writes to a table of a compaction.
-func (g *gate) mapped(name string) {
+func (g *compactionGuard) mapped(name string) {
 	if f, err := os.Open(name); err == nil { // otherwise the compaction fails, and is repeated
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -76,9 +76,9 @@ func (g *gate) mapped(name string) {
 	}
 }
 
-// verify is called when a part of a compaction has begun its last table. It opens the gate if all
+// verify is called when a part of a compaction has begun its last table. It opens the guard if all
 // tables so far become durable in time. Badger gives no sign when it has failed to create one.
-func (g *gate) verify(wait time.Duration) {
+func (g *compactionGuard) verify(wait time.Duration) {
 	for deadline := time.Now().Add(wait); !g.verifyWritten() && time.Now().Before(deadline); {
 		time.Sleep(2 * time.Millisecond)
 	}
@@ -86,7 +86,7 @@ func (g *gate) verify(wait time.Duration) {
 
 // verifyWritten syncs the tables that Badger has filled, and reports whether none is left to wait
 // for.
-func (g *gate) verifyWritten() bool {
+func (g *compactionGuard) verifyWritten() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	failed := false

@@ -25,8 +25,8 @@ const repeatInterval = 30 * time.Second
 // maxRepeated bounds the bindings of one repetition.
 const maxRepeated = 200
 
-// gate is the internal exchange, upstream, to which a link mirrors its bindings.
-type gate struct {
+// mirrorExchange is the internal exchange, upstream, to which a link mirrors its bindings.
+type mirrorExchange struct {
 	link         exchangeLink
 	s            *session
 	name, suffix string
@@ -39,15 +39,17 @@ type gate struct {
 // binding is what matters upstream of a local binding. Many destinations may share it.
 type binding struct{ key, arguments string }
 
-// switchGates builds a new gate with the current bindings, and then deletes the previous one. AMQP
+// switchMirrorExchanges builds a new mirror exchange with the current bindings, and then deletes the previous one. AMQP
 // cannot list bindings, so this is the only way to shed stale ones without missing a message.
-func (l exchangeLink) switchGates(ctx context.Context, s *session) (*gate, error) {
-	named := func(suffix string) *gate { return &gate{link: l, s: s, name: l.buffer(s) + suffix, suffix: suffix} }
+func (l exchangeLink) switchMirrorExchanges(ctx context.Context, s *session) (*mirrorExchange, error) {
+	named := func(suffix string) *mirrorExchange {
+		return &mirrorExchange{link: l, s: s, name: l.buffer(s) + suffix, suffix: suffix}
+	}
 	old, next := named(" A"), named(" B")
 	hasOld, errOld := s.hasExchange(ctx, old.name)
 	hasNext, errNext := s.hasExchange(ctx, next.name)
 	err := cmp.Or(errOld, errNext)
-	if hasOld && hasNext { // a switch was interrupted, and either gate may be incomplete
+	if hasOld && hasNext { // a switch was interrupted, and either mirror exchange may be incomplete
 		err = old.replace(ctx, next)
 	} else if hasNext {
 		old, next = next, old
@@ -62,7 +64,7 @@ func (l exchangeLink) switchGates(ctx context.Context, s *session) (*gate, error
 }
 
 // declare declares g, as a fanout if the upstream does not know the proper type.
-func (g *gate) declare(ctx context.Context) error {
+func (g *mirrorExchange) declare(ctx context.Context) error {
 	fanout := wire.ExchangeDeclare{Exchange: g.name, Type: exchange.Fanout, Durable: true, AutoDelete: true, Internal: true, Arguments: wire.Table{purpose}}
 	proper := fanout
 	proper.Type, proper.Arguments = exchange.Upstream, wire.Table{
@@ -85,8 +87,8 @@ func (g *gate) declare(ctx context.Context) error {
 	return err
 }
 
-// replace completes g and deletes the other gate.
-func (g *gate) replace(ctx context.Context, other *gate) error {
+// replace completes g and deletes the other mirror exchange.
+func (g *mirrorExchange) replace(ctx context.Context, other *mirrorExchange) error {
 	if err := g.s.call(ctx, &wire.QueueBind{Queue: g.link.buffer(g.s), Exchange: g.name}); err != nil {
 		return err
 	}
@@ -97,7 +99,7 @@ func (g *gate) replace(ctx context.Context, other *gate) error {
 }
 
 // follow keeps the mirrored bindings current until ctx ends.
-func (g *gate) follow(ctx context.Context) error {
+func (g *mirrorExchange) follow(ctx context.Context) error {
 	repeat := time.Tick(repeatInterval)
 	for {
 		changed, retapped := g.link.jobs.Changed(), g.link.jobs.Broker.MQTT().Hub().Retapped()
@@ -119,7 +121,7 @@ func (g *gate) follow(ctx context.Context) error {
 	}
 }
 
-func (g *gate) repeat(ctx context.Context) error {
+func (g *mirrorExchange) repeat(ctx context.Context) error {
 	left := maxRepeated
 	for b := range g.bound { // from a random position
 		left--
@@ -132,7 +134,7 @@ func (g *gate) repeat(ctx context.Context) error {
 
 // mirror makes the bindings of g match the local ones, and returns how long it took to read those.
 // It binds before it unbinds, so that a binding that is replaced leaves no gap.
-func (g *gate) mirror(ctx context.Context) (cost time.Duration, _ error) {
+func (g *mirrorExchange) mirror(ctx context.Context) (cost time.Duration, _ error) {
 	begin := time.Now()
 	local := slices.Collect(g.link.jobs.Broker.State().BindingsFrom(g.s.here.VHost, g.link.Name))
 	tap := g.link.jobs.Broker.Tap(g.s.here.VHost, g.link.Name)
@@ -166,7 +168,7 @@ func (g *gate) mirror(ctx context.Context) (cost time.Duration, _ error) {
 
 // send binds or unbinds b upstream. A binding that another link has mirrored to this cluster goes
 // on only as far as messages could come back.
-func (g *gate) send(ctx context.Context, b binding, bind bool) error {
+func (g *mirrorExchange) send(ctx context.Context, b binding, bind bool) error {
 	arguments, hops := table([]byte(b.arguments)), g.s.maxHops
 	if trail, _ := arguments.Get(boundFrom); len(trail.Array) > 0 {
 		left, _ := trail.Array[0].Table.Get("hops")
