@@ -6,11 +6,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// turnstile lets a limited number of calls run. The others wait in the order of their arrival.
-type turnstile chan struct{}
+// fifoSemaphore lets a limited number of calls run. The others wait in the order of their arrival.
+type fifoSemaphore chan struct{}
 
 // take waits for a turn, which end gives back.
-func (t turnstile) take(ctx context.Context) (end func(), _ error) {
+func (t fifoSemaphore) take(ctx context.Context) (end func(), _ error) {
 	select {
 	case t <- struct{}{}:
 		return func() { <-t }, nil
@@ -30,13 +30,13 @@ const (
 // turns, so that a slow backup does not hold up a restore. A node that only relays a call takes none:
 // two nodes would wait for each other.
 type backupTurns struct {
-	listing, saving, restoring turnstile
-	beginning                  turnstile // one at a time, because a refused restore thaws the queues
-	appending                  turnstile // one at a time, so that a repeated call waits for the interrupted one
+	listing, saving, restoring fifoSemaphore
+	beginning                  fifoSemaphore // one at a time, because a refused restore thaws the queues
+	appending                  fifoSemaphore // one at a time, so that a repeated call waits for the interrupted one
 }
 
 func newBackupTurns(memoryLimit int64) backupTurns {
 	n := min(max(memoryLimit/memoryPerTransfer, 1), maxTransfers)
-	return backupTurns{listing: make(turnstile, n), saving: make(turnstile, n), restoring: make(turnstile, n),
-		beginning: make(turnstile, 1), appending: make(turnstile, 1)}
+	return backupTurns{listing: make(fifoSemaphore, n), saving: make(fifoSemaphore, n), restoring: make(fifoSemaphore, n),
+		beginning: make(fifoSemaphore, 1), appending: make(fifoSemaphore, 1)}
 }

@@ -86,7 +86,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.preview = previewService{broker: o.Broker, queues: &s.queue, losses: &s.loss, undo: &s.undo}
 	s.queue = queueService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, index: sm.index, peers: others, lister: lister}
 	s.record = recordService{broker: o.Broker, amqp: o.AMQP, peers: others}
-	s.standby = standbyService{pair: o.Standby, peers: others, returning: make(turnstile, 1)}
+	s.standby = standbyService{pair: o.Standby, peers: others, returning: make(fifoSemaphore, 1)}
 	s.stream = streamService{broker: o.Broker}
 	s.trial = trialService{broker: o.Broker, amqp: o.AMQP, host: o.Host, started: sm.started, peers: others,
 		trials: trial.New(o.Broker, migrations, s.trial.tendAll, o.Logger)}

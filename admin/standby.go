@@ -20,7 +20,7 @@ type standbyService struct {
 	adminv1.UnsafeStandbyServiceServer
 	pair      *standby.Service
 	peers     *peers
-	returning turnstile // for rescues and hand-backs; see arbiter
+	returning fifoSemaphore // for rescues and hand-backs; see arbiter
 }
 
 // Standby describes the cluster's pair by what this node knows. It does not block.

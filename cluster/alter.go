@@ -47,8 +47,8 @@ type AlterPlan struct {
 	command meta.Command
 }
 
-// argued is a queue or an exchange with its present and former arguments.
-type argued struct {
+// argumentOwner is a queue or an exchange with its present and former arguments.
+type argumentOwner struct {
 	resource
 	queue     *meta.Queue // nil for an exchange
 	exchange  *meta.Exchange
@@ -56,12 +56,12 @@ type argued struct {
 	former    [][]byte
 }
 
-func arguedQueue(q *meta.Queue) *argued {
-	return &argued{resource: resource{kindQueue, q.Name, q.VHost}, queue: q, arguments: q.Arguments, former: q.Former}
+func queueAsOwner(q *meta.Queue) *argumentOwner {
+	return &argumentOwner{resource: resource{kindQueue, q.Name, q.VHost}, queue: q, arguments: q.Arguments, former: q.Former}
 }
 
-func arguedExchange(x *meta.Exchange) *argued {
-	return &argued{resource: resource{kindExchange, x.Name, x.VHost}, exchange: x, arguments: x.Arguments, former: x.Former}
+func exchangeAsOwner(x *meta.Exchange) *argumentOwner {
+	return &argumentOwner{resource: resource{kindExchange, x.Name, x.VHost}, exchange: x, arguments: x.Arguments, former: x.Former}
 }
 
 func resourceOf(vhost, name string, exchange bool) resource {
@@ -71,25 +71,25 @@ func resourceOf(vhost, name string, exchange bool) resource {
 	return resource{kindQueue, name, vhost}
 }
 
-// findArgued returns the object r of s, or nil.
-func findArgued(s *meta.State, r resource) *argued {
+// findArgumentOwner returns the object r of s, or nil.
+func findArgumentOwner(s *meta.State, r resource) *argumentOwner {
 	if q := s.Queue(r.vhost, r.name); q != nil && r.kind == kindQueue {
-		return arguedQueue(q)
+		return queueAsOwner(q)
 	}
 	if x := s.Exchange(r.vhost, r.name); x != nil && r.kind == kindExchange {
-		return arguedExchange(x)
+		return exchangeAsOwner(x)
 	}
 	return nil
 }
 
 // table returns the present arguments.
-func (o *argued) table() wire.Table {
+func (o *argumentOwner) table() wire.Table {
 	t, _ := wire.ParseTable(o.arguments) // validated before they were stored
 	return t
 }
 
 // id tells o from the earlier objects with its name, as far as the metadata can.
-func (o *argued) id(s *meta.State) uint64 {
+func (o *argumentOwner) id(s *meta.State) uint64 {
 	if o.queue != nil {
 		return o.queue.ID
 	}
@@ -97,7 +97,7 @@ func (o *argued) id(s *meta.State) uint64 {
 }
 
 // altered returns the present and the former arguments of o once it has got args.
-func (o *argued) altered(s *meta.State, args wire.Table) (arguments []byte, former [][]byte, _ error) {
+func (o *argumentOwner) altered(s *meta.State, args wire.Table) (arguments []byte, former [][]byte, _ error) {
 	if o.queue != nil {
 		c, err := queueAlteration(s, o.queue, args)
 		return c.Arguments, c.Former, err
@@ -107,7 +107,7 @@ func (o *argued) altered(s *meta.State, args wire.Table) (arguments []byte, form
 }
 
 // plan returns the plan that gives o these present and former arguments.
-func (o *argued) plan(arguments []byte, former [][]byte) *AlterPlan {
+func (o *argumentOwner) plan(arguments []byte, former [][]byte) *AlterPlan {
 	was := meta.ArgumentsDigest(o.arguments, o.former)
 	p := &AlterPlan{r: o.resource, Arguments: arguments, Former: former, Changed: meta.ArgumentsDigest(arguments, former) != was}
 	if o.queue != nil {
@@ -156,7 +156,7 @@ func (a *Access) PlanAlteration(s AlterSpec) (*AlterPlan, error) {
 }
 
 // alterable returns the object r as it is now, if the user may configure it.
-func (a *Access) alterable(r resource) (*argued, error) {
+func (a *Access) alterable(r resource) (*argumentOwner, error) {
 	if r.kind == kindExchange && r.name == "" {
 		return nil, errDefaultExchange
 	}
@@ -167,7 +167,7 @@ func (a *Access) alterable(r resource) (*argued, error) {
 	if err := a.broker.finder.catchUp(r); err != nil {
 		return nil, err
 	}
-	o := findArgued(a.State(), r)
+	o := findArgumentOwner(a.State(), r)
 	if o == nil {
 		return nil, errNotFound(r)
 	}
@@ -179,7 +179,7 @@ func (a *Access) alterable(r resource) (*argued, error) {
 
 // checkTypeStays refuses what s asks of the type. A complete table may leave the type out or name the
 // declared one, so the alteration itself would pass over it.
-func (o *argued) checkTypeStays(s *AlterSpec) error {
+func (o *argumentOwner) checkTypeStays(s *AlterSpec) error {
 	v, set := s.Set.Get(argQueueType)
 	if slices.Contains(s.Remove, argQueueType) || (set && o.queue != nil && v.Str != o.queue.Type) {
 		return errFixed(o.resource, argQueueType)
@@ -188,7 +188,7 @@ func (o *argued) checkTypeStays(s *AlterSpec) error {
 }
 
 // checkAltered makes the checks of a new declaration that depend on the user and the vhost.
-func (a *Access) checkAltered(o *argued, p *AlterPlan) error {
+func (a *Access) checkAltered(o *argumentOwner, p *AlterPlan) error {
 	args, _ := wire.ParseTable(p.Arguments) // just encoded
 	target := argDeadLetter
 	if o.queue == nil {
@@ -209,7 +209,7 @@ func (a *Access) checkAltered(o *argued, p *AlterPlan) error {
 var placingArguments = []string{argLocator, argTargetSize, "x-initial-cluster-size"}
 
 // alterWarnings says where p does less, or more, than s may be meant to.
-func (a *Access) alterWarnings(o *argued, s *AlterSpec, p *AlterPlan) (list []string) {
+func (a *Access) alterWarnings(o *argumentOwner, s *AlterSpec, p *AlterPlan) (list []string) {
 	current := o.table()
 	for _, name := range s.Remove {
 		if _, ok := current.Get(name); !ok {
@@ -269,7 +269,7 @@ func (a *Access) RestoreFormer(name string, exchange bool, saved []byte, former 
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
-	o := findArgued(s, r)
+	o := findArgumentOwner(s, r)
 	if o == nil || len(o.former) > 0 {
 		return nil
 	}

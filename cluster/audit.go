@@ -51,7 +51,7 @@ func (rs *Records) auditProposal(ctx context.Context, user string, before *meta.
 	if err != nil && !uncertain || before == nil || rs.opts.AuditRetention == 0 && by.Address == "" {
 		return
 	}
-	held, _ := ctx.Value(doomedKey{}).(doomed)
+	held, _ := ctx.Value(deletedCountsKey{}).(deletedCounts)
 	if removal, ok := c.(meta.RemoveNode); ok {
 		held = uncounted(before.QueuesDeletedBy(c))
 		cause := fmt.Sprintf("node %s was removed with the only copy", removal.Node)

@@ -11,21 +11,21 @@ import (
 	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
-// doomed has the messages of the queues that a proposal deletes, by queue ID. The proposal's context
+// deletedCounts has the messages of the queues that a proposal deletes, by queue ID. The proposal's context
 // takes it to auditProposal. The counts are immutable.
-type doomed map[uint64]*audit.Count
+type deletedCounts map[uint64]*audit.Count
 
-type doomedKey struct{}
+type deletedCountsKey struct{}
 
-func (d doomed) in(ctx context.Context) context.Context {
+func (d deletedCounts) in(ctx context.Context) context.Context {
 	if len(d) == 0 {
 		return ctx
 	}
-	return context.WithValue(ctx, doomedKey{}, d)
+	return context.WithValue(ctx, deletedCountsKey{}, d)
 }
 
 // sum returns nil if there are no queues.
-func (d doomed) sum() (all *audit.Count) {
+func (d deletedCounts) sum() (all *audit.Count) {
 	for _, c := range d {
 		all = all.Plus(c)
 	}
@@ -33,8 +33,8 @@ func (d doomed) sum() (all *audit.Count) {
 }
 
 // uncounted returns those of the queues that hold messages for consumers, each without a number.
-func uncounted(queues []*meta.Queue) doomed {
-	d := doomed{}
+func uncounted(queues []*meta.Queue) deletedCounts {
+	d := deletedCounts{}
 	for _, q := range queues {
 		if holdsForConsumers(q) {
 			d[q.ID] = &audit.Count{Uncounted: true}
@@ -55,18 +55,18 @@ const (
 )
 
 // count asks the leaders of queues for their messages.
-func (rs *Records) count(queues ...*meta.Queue) doomed {
+func (rs *Records) count(queues ...*meta.Queue) deletedCounts {
 	d := uncounted(queues)
 	queues = slices.DeleteFunc(queues, func(q *meta.Queue) bool {
 		return d[q.ID] == nil || (q.Group == 0 && !rs.cluster.Reachable(q.Leader))
 	})
 	for part := range slices.Chunk(queues, countsAtOnce) {
-		answers := make(chan doomed, len(part))
+		answers := make(chan deletedCounts, len(part))
 		for _, q := range part {
 			h := rs.engines.handle(q)
 			go func() { // the call has a time limit, or ends with the engine
 				s, err := h.Status()
-				answers <- doomed{q.ID: {Messages: uint64(s.Held()), Uncounted: err != nil}}
+				answers <- deletedCounts{q.ID: {Messages: uint64(s.Held()), Uncounted: err != nil}}
 			}()
 		}
 		answered := false
@@ -93,7 +93,7 @@ func (rs *Records) Held(queues []*meta.Queue) map[uint64]*audit.Count {
 
 // countCascade counts the queues that c deletes without naming them: those of a vhost, and the
 // stores of delaying exchanges, which may be auto-delete.
-func (rs *Records) countCascade(c meta.Command) doomed {
+func (rs *Records) countCascade(c meta.Command) deletedCounts {
 	s, cascades, named := rs.cluster.State(), false, uint64(0)
 	autoDeletes := func(b *meta.Binding) bool {
 		x := s.Exchange(b.VHost, b.Source)
@@ -145,7 +145,7 @@ func (rs *Records) prepareDelete(ctx context.Context, q *meta.Queue, h queue.Han
 
 // deleting returns the context for the proposal c, whose queue holds these messages.
 func (rs *Records) deleting(ctx context.Context, c meta.DeleteQueue, held *audit.Count) context.Context {
-	d := doomed{c.ID: held}
+	d := deletedCounts{c.ID: held}
 	maps.Copy(d, rs.countCascade(c))
 	return d.in(ctx)
 }

@@ -24,7 +24,7 @@ type declarers struct {
 // declarerKey tells apart the applications that declare an object, across their connections.
 type declarerKey struct {
 	resource
-	id                                uint64 // see argued.id
+	id                                uint64 // see argumentOwner.id
 	arguments                         uint64 // a hash of the former ones; 0 for a refusal
 	user, host, protocol, application string
 }
@@ -51,7 +51,7 @@ type refusedUse struct {
 }
 
 // declarer describes who acts through a, without its series.
-func (a *Access) declarer(o *argued) (declarerKey, Declarer) {
+func (a *Access) declarer(o *argumentOwner) (declarerKey, Declarer) {
 	by := a.actor()
 	d := Declarer{User: by.User, Host: recent.Host(by.Address), Protocol: by.Protocol}
 	key := declarerKey{resource: o.resource, id: o.id(a.State()), user: d.User, host: d.Host, protocol: d.Protocol}
@@ -66,14 +66,14 @@ func (a *Access) redeclareQueue(q *meta.Queue, s *QueueSpec) error {
 	former, err := checkQueueEquivalence(q, s, a.conn)
 	switch {
 	case err != nil:
-		a.noteRefused(arguedQueue(q), s.Arguments, func(altered []byte) error {
+		a.noteRefused(queueAsOwner(q), s.Arguments, func(altered []byte) error {
 			next := *q
 			next.Arguments, next.Former = altered, nil
 			_, err := checkQueueEquivalence(&next, s, a.conn)
 			return err
 		})
 	case former != present:
-		a.noteFormer(arguedQueue(q), former)
+		a.noteFormer(queueAsOwner(q), former)
 	}
 	return err
 }
@@ -83,20 +83,20 @@ func (a *Access) redeclareExchange(x *meta.Exchange, s *ExchangeSpec) error {
 	former, err := checkExchangeEquivalence(x, s)
 	switch {
 	case err != nil:
-		a.noteRefused(arguedExchange(x), s.Arguments, func(altered []byte) error {
+		a.noteRefused(exchangeAsOwner(x), s.Arguments, func(altered []byte) error {
 			next := *x
 			next.Arguments, next.Former = altered, nil
 			_, err := checkExchangeEquivalence(&next, s)
 			return err
 		})
 	case former != present:
-		a.noteFormer(arguedExchange(x), former)
+		a.noteFormer(exchangeAsOwner(x), former)
 	}
 	return err
 }
 
 // noteFormer records a declare with the former arguments of o that have this index.
-func (a *Access) noteFormer(o *argued, index int) {
+func (a *Access) noteFormer(o *argumentOwner, index int) {
 	key, d := a.declarer(o)
 	key.arguments = xxhash.Sum64(o.former[index])
 	a.broker.declarers.former.Update(key, func(use formerUse) formerUse {
@@ -127,7 +127,7 @@ const (
 
 // noteRefused records that a client's declare of o was refused, if an alteration would mend that.
 // retry checks the declare against other arguments.
-func (a *Access) noteRefused(o *argued, declared wire.Table, retry func(altered []byte) error) {
+func (a *Access) noteRefused(o *argumentOwner, declared wire.Table, retry func(altered []byte) error) {
 	if a.client == nil {
 		return // an operator reads the error
 	}
@@ -150,7 +150,7 @@ func (a *Access) noteRefused(o *argued, declared wire.Table, retry func(altered 
 
 // compares reports whether an alteration must follow a declaration in the named argument, which
 // the declaration has if declared is set.
-func (o *argued) compares(name string, declared bool) bool {
+func (o *argumentOwner) compares(name string, declared bool) bool {
 	if o.queue == nil {
 		return name == alternateExchange
 	}
@@ -162,7 +162,7 @@ func (o *argued) compares(name string, declared bool) bool {
 }
 
 // specFor returns the least alteration that gives o the alterable arguments of a declaration.
-func (o *argued) specFor(declared wire.Table) AlterSpec {
+func (o *argumentOwner) specFor(declared wire.Table) AlterSpec {
 	spec := AlterSpec{Name: o.name, Exchange: o.queue == nil}
 	for _, name := range differences(o.table(), declared) {
 		switch v, set := declared.Get(name); {
@@ -187,7 +187,7 @@ type FormerDeclarer struct {
 // this node that have declared them. The error is a 404.
 func (b *Broker) FormerArguments(vhost, name string, exchange bool) (former [][]byte, list []FormerDeclarer, _ error) {
 	s, r := b.State(), resourceOf(vhost, name, exchange)
-	o := findArgued(s, r)
+	o := findArgumentOwner(s, r)
 	if o == nil {
 		return nil, nil, errNotFound(r)
 	}
@@ -231,7 +231,7 @@ func (b *Broker) RefusedDeclarers() (list []RefusedDeclarer) {
 	}
 	s := b.State()
 	for key, use := range uses {
-		o := findArgued(s, key.resource)
+		o := findArgumentOwner(s, key.resource)
 		if o == nil || o.id(s) != key.id {
 			continue
 		}
@@ -245,7 +245,7 @@ func (b *Broker) RefusedDeclarers() (list []RefusedDeclarer) {
 }
 
 // wouldAccept reports whether the alterable arguments of a declaration are present or former ones of o.
-func (o *argued) wouldAccept(declared wire.Table) bool {
+func (o *argumentOwner) wouldAccept(declared wire.Table) bool {
 	return slices.ContainsFunc(append([][]byte{o.arguments}, o.former...), func(arguments []byte) bool {
 		with := *o
 		with.arguments = arguments

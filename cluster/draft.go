@@ -215,7 +215,7 @@ func (d *Draft) alter(ctx context.Context, r resource, args wire.Table) error {
 	if err != nil {
 		return err
 	}
-	o := findArgued(d.State(), r)
+	o := findArgumentOwner(d.State(), r)
 	if o == nil {
 		return errNotFound(r)
 	}

@@ -271,7 +271,7 @@ func (d *Draft) commitPart(ctx context.Context, part []drafted, effect *meta.Eff
 	return err
 }
 
-func (d *Draft) propose(ctx context.Context, part []drafted, effect *meta.Effect, held doomed) error {
+func (d *Draft) propose(ctx context.Context, part []drafted, effect *meta.Effect, held deletedCounts) error {
 	t := transactionOf(part)
 	t.Effect = effect
 	if !d.transacts() || (len(part) == 1 && !t.Fits()) {
@@ -297,7 +297,7 @@ func (c drafted) unlessGone(err error) error {
 const auditAtOnce = 2048
 
 // audit records the commands of a transaction as if each had been proposed alone.
-func (d *Draft) audit(ctx context.Context, part []drafted, held doomed, outcome error) {
+func (d *Draft) audit(ctx context.Context, part []drafted, held deletedCounts, outcome error) {
 	rs, user := &d.broker.records, membership.ActorOf(ctx)
 	for some := range slices.Chunk(part, auditAtOnce) {
 		_ = forEach(some, func(c drafted) error { // some entries wait for the disk, and share its syncs

@@ -110,12 +110,12 @@ func (d *Draft) deletedQueues(part []drafted) (named, cascaded []*meta.Queue) {
 }
 
 // of returns the counts of the queues that changes delete.
-func (d doomed) of(changes []meta.Change) doomed {
-	var some doomed
+func (d deletedCounts) of(changes []meta.Change) deletedCounts {
+	var some deletedCounts
 	for _, c := range changes {
 		if q, ok := c.Before.(*meta.Queue); ok && c.Deleted() && d[q.ID] != nil {
 			if some == nil {
-				some = doomed{}
+				some = deletedCounts{}
 			}
 			some[q.ID] = d[q.ID]
 		}
@@ -132,7 +132,7 @@ type deletions struct {
 	unlock       []func()
 
 	mu         sync.Mutex // guards the rest while they are being paused
-	held       doomed
+	held       deletedCounts
 	paused     []queue.Handle
 	leaderless []*meta.Queue
 	ended      bool
@@ -142,7 +142,7 @@ type deletions struct {
 // error.
 func (d *Draft) prepareDeletions(ctx context.Context, part []drafted, o CommitOptions) (*deletions, error) {
 	b, onlyIdle := d.broker, o.OnlyIdle
-	p := &deletions{broker: b, onlyIdle: onlyIdle, mayBeRefused: o.Strict || len(part) > 1, held: doomed{}}
+	p := &deletions{broker: b, onlyIdle: onlyIdle, mayBeRefused: o.Strict || len(part) > 1, held: deletedCounts{}}
 	named, cascaded := d.deletedQueues(part)
 	if onlyIdle {
 		named, cascaded = append(named, cascaded...), nil

@@ -32,16 +32,16 @@ type Undo struct {
 // open creates the bins, which are streams in the store of rs.
 func (u *Undo) open(rs *Records, hasRoom func(vhost string) bool) {
 	u.bins = undo.New(rs.store, undo.Options{
-		Options:    rs.storeOptions(),
-		Allowances: u.unusedQuotas,
-		Disk:       u.measureDisk,
-		CatchUp:    u.cluster.CatchUp,
-		DiskAlarm:  func(node string) bool { return slices.Contains(u.cluster.Alarms()[node], "disk") },
-		Leads:      func() bool { return rs.Leader() == u.opts.NodeID },
-		HasRoom:    hasRoom,
-		TrayBytes:  func() int64 { return min(u.opts.Memory.Budget()/2, maxTrayBytes) },
-		Budget:     u.opts.Budget,
-		Clock:      u.cluster.Clock,
+		Options:         rs.storeOptions(),
+		Allowances:      u.unusedQuotas,
+		Disk:            u.measureDisk,
+		CatchUp:         u.cluster.CatchUp,
+		DiskAlarm:       func(node string) bool { return slices.Contains(u.cluster.Alarms()[node], "disk") },
+		Leads:           func() bool { return rs.Leader() == u.opts.NodeID },
+		HasRoom:         hasRoom,
+		UnroutableBytes: func() int64 { return min(u.opts.Memory.Budget()/2, maxUnroutableBytes) },
+		Budget:          u.opts.Budget,
+		Clock:           u.cluster.Clock,
 		OnRestored: func(n undo.Name, reason string, stored time.Time, messages uint64) {
 			if reason != undo.Acknowledged {
 				rs.losses.Restored(n.Place(), reason, stored, messages)

@@ -16,8 +16,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// maxTrayBytes bounds undo.Options.TrayBytes.
-const maxTrayBytes = 192 << 20
+// maxUnroutableBytes bounds undo.Options.UnroutableBytes.
+const maxUnroutableBytes = 192 << 20
 
 // keepSetting returns the key keep-unroutable of an exchange, which is "" if nothing sets it. It is the
 // only key that applies to the default exchange, which policies match by its name in permissions.

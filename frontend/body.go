@@ -72,7 +72,7 @@ func (p *Publisher) reserveBody(have int64) int64 {
 	if p.c.Account.Total() == 0 && p.mode != ModeTx && p.c.srv.rations.scarce() {
 		charge = max(charge, rationedMessage)
 	}
-	if p.c.reserve(budget.Arriving, charge-p.reserved, p.waiting, p.bodyPile) != nil {
+	if p.c.reserve(budget.Arriving, charge-p.reserved, p.waiting, p.bodyBacklog) != nil {
 		return min(size, 2*have) // the connection ends after this read chunk
 	}
 	p.reserved = charge

@@ -158,7 +158,7 @@ func (s *Server) newConn(t transport.Conn, id uint64, names *Names) *Conn {
 		flow:      flow{limit: s.opts.InflightBytes, rations: &s.rations},
 		interrupt: make(chan struct{}),
 	}
-	c.Account = s.opts.Budget.Open(debtor{c})
+	c.Account = s.opts.Budget.Open(budgetClient{c})
 	return c
 }
 

@@ -31,7 +31,7 @@ type flow struct {
 
 // launch counts a publication as in flight.
 func (f *flow) launch(p *queue.Publication) {
-	if o, ok := p.Flow.(*onward); ok {
+	if o, ok := p.Flow.(*sequencerFlow); ok {
 		o.left.Store(int64(p.Block.Size()))
 		f.countApart(o.Bytes)
 	}

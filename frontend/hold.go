@@ -18,8 +18,8 @@ import (
 const (
 	// recheck is how often a waiting goroutine looks for changes that nothing signals.
 	recheck = time.Second
-	// parcelOverhead is about how many bytes a parcel, or a block in it, needs beside its records.
-	parcelOverhead = 256
+	// heldPushOverhead is about how many bytes a held push, or a block in it, needs beside its records.
+	heldPushOverhead = 256
 )
 
 // publishBuffer keeps a connection's messages while a quota, a full queue or a nearly full disk holds
@@ -39,16 +39,16 @@ type publishBuffer struct {
 
 	detached chan struct{}        // closed when the connection's end no longer waits for the messages
 	detach   func()               // closes detached
-	behind   atomic.Pointer[Hold] // set during Conn.awaitPile
+	behind   atomic.Pointer[Hold] // set during Conn.awaitBacklog
 
-	// order is held while parcels leave the line, and guards these. It is the first lock taken.
+	// order is held while held pushes leave the line, and guards these. It is the first lock taken.
 	order   sync.Mutex
-	line    []*parcel
+	line    []*heldPush
 	client  quota.Client
 	claim   diskroom.Claim // for the next block of line[0]
 	serving bool           // serve runs
 
-	// mu guards the rest. Only piles.mu is taken under it.
+	// mu guards the rest. Only heldBacklogs.mu is taken under it.
 	mu           sync.Mutex
 	wait         quota.Wait              // of line[0]
 	queueBuffers map[uint64]*queueBuffer // by queue ID
@@ -67,15 +67,15 @@ type heldBy struct {
 	resume func() // see Publisher.HeldBack
 }
 
-// parcel holds the blocks of one push.
-type parcel struct {
+// heldPush holds the blocks of one push.
+type heldPush struct {
 	quota.Load
-	from   *Publisher
-	batch  *queue.Batch // counted down when the parcel leaves the line; may be nil
-	blocks []heldBlock
-	worker bool // it is a transaction with settlements
-	weight int  // without that of blocks
-	piled  int  // its part of the pile at the quotas; 0 if it has not waited
+	from       *Publisher
+	batch      *queue.Batch // counted down when the held push leaves the line; may be nil
+	blocks     []heldBlock
+	worker     bool // it is a transaction with settlements
+	weight     int  // without that of blocks
+	backlogged int  // its part of the backlog at the quotas; 0 if it has not waited
 }
 
 // heldBlock is a publication on its way to a queue. One without messages only waits until the queue
@@ -111,9 +111,9 @@ func (p *Publisher) SliceFull() bool {
 	return p.slice.Messages != 0 && (p.gathered >= uint64(p.slice.Messages) || max(p.bodies, uint64(p.bytes)) >= uint64(p.slice.Bytes))
 }
 
-// newParcel returns a parcel for the messages since the last push, or nil if nothing can hold them
+// newHeldPush returns a held push for the messages since the last push, or nil if nothing can hold them
 // back. Its blocks will have about size bytes.
-func (p *Publisher) newParcel(size int) *parcel {
+func (p *Publisher) newHeldPush(size int) *heldPush {
 	if p.gathered == 0 && len(p.pending) == 0 {
 		return nil
 	}
@@ -121,14 +121,14 @@ func (p *Publisher) newParcel(size int) *parcel {
 	if h := p.c.publishBuffer.Load(); unlimited && (h == nil || h.weight.Load() == 0) {
 		return nil
 	}
-	k := &parcel{from: p, weight: parcelOverhead}
+	k := &heldPush{from: p, weight: heldPushOverhead}
 	k.Cost[quota.Messages], k.Cost[quota.Bytes] = p.gathered, p.bodies
 	return k
 }
 
 // add takes pub, unless it holds direct replies. Those are stored nowhere, and only the
 // publisher's goroutine may pass them on.
-func (k *parcel) add(to *routing.Queue, pub *queue.Publication) bool {
+func (k *heldPush) add(to *routing.Queue, pub *queue.Publication) bool {
 	if to.Def != nil && isReplyQueue(to.Def.Name) {
 		return false
 	}
@@ -141,16 +141,16 @@ func (k *parcel) add(to *routing.Queue, pub *queue.Publication) bool {
 		k.Cost[quota.Stored] += uint64(b.Size())
 	}
 	confirms := k.from.mode == ModeConfirm
-	k.blocks = append(k.blocks, heldBlock{Publication: pub, to: to, from: k.from, weight: parcelOverhead + b.Size(), confirms: confirms})
+	k.blocks = append(k.blocks, heldBlock{Publication: pub, to: to, from: k.from, weight: heldPushOverhead + b.Size(), confirms: confirms})
 	return true
 }
 
 // awaitRoom makes batch, which may be nil, wait until a queue is not full.
-func (k *parcel) awaitRoom(in *routing.Queue, batch *queue.Batch, weight int) {
+func (k *heldPush) awaitRoom(in *routing.Queue, batch *queue.Batch, weight int) {
 	if batch != nil {
 		batch.Add()
 	}
-	k.blocks = append(k.blocks, heldBlock{Publication: &queue.Publication{Batch: batch}, to: in, from: k.from, weight: parcelOverhead + weight})
+	k.blocks = append(k.blocks, heldBlock{Publication: &queue.Publication{Batch: batch}, to: in, from: k.from, weight: heldPushOverhead + weight})
 }
 
 // noteForwarded remembers the targets that block publishers, for a message that reaches them by way
@@ -174,7 +174,7 @@ func (p *Publisher) noteBlocking(queues ...*routing.Queue) {
 
 // submit passes k on as far as it can go without waiting. batch, which may be nil, completes no
 // sooner than k has passed the quotas.
-func (k *parcel) submit(batch *queue.Batch) {
+func (k *heldPush) submit(batch *queue.Batch) {
 	p, h := k.from, k.from.c.ensurePublishBuffer()
 	for q := range p.forwarded {
 		k.awaitRoom(q, batch, p.bytes)
@@ -205,15 +205,15 @@ func (k *parcel) submit(batch *queue.Batch) {
 			return
 		}
 	}
-	k.piled = weight
-	h.c.srv.piles.add(h.c.VHost, h.c.atQuotas(), weight, Hold{Reason: w.Reason, Blocked: w.Blocked})
+	k.backlogged = weight
+	h.c.srv.heldBacklogs.add(h.c.VHost, h.c.atQuotas(), weight, Hold{Reason: w.Reason, Blocked: w.Blocked})
 	if !h.serving {
 		h.serving = true
 		h.work.Go(h.serve)
 	}
 }
 
-// advance passes on the first parcel of the line, or returns what it waits for. order is held.
+// advance passes on the first held push of the line, or returns what it waits for. order is held.
 func (h *publishBuffer) advance() (w quota.Wait) {
 	k := h.line[0]
 	if h.isForced() {
@@ -234,11 +234,11 @@ func (h *publishBuffer) advance() (w quota.Wait) {
 		h.tell(byQuota, w.Reason)
 	}
 	if w.Over != nil {
-		h.c.srv.piles.add(h.c.VHost, h.c.atQuotas(), 0, Hold{Reason: w.Reason, Blocked: w.Blocked})
+		h.c.srv.heldBacklogs.add(h.c.VHost, h.c.atQuotas(), 0, Hold{Reason: w.Reason, Blocked: w.Blocked})
 		return w
 	}
-	if k.piled > 0 {
-		h.pileUp(h.c.atQuotas(), -k.piled)
+	if k.backlogged > 0 {
+		h.addBacklog(h.c.atQuotas(), -k.backlogged)
 	}
 	h.tell(byQuota, "")
 	h.line[0], h.line = nil, h.line[1:]

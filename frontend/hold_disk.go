@@ -29,15 +29,15 @@ var noWait = func() <-chan struct{} {
 
 func (b heldBlock) demand() diskroom.Demand {
 	d := diskroom.DemandOf(b.to.Def, b.Block.Size(), b.Block.Persistent > 0)
-	if o, ok := b.Flow.(*onward); ok {
+	if o, ok := b.Flow.(*sequencerFlow); ok {
 		return d.Plus(o.Demand)
 	}
 	return d
 }
 
-// onward is the queue.Flow of a block for a sequencer. It keeps the room for the copies that the
+// sequencerFlow is the queue.Flow of a block for a sequencer. It keeps the room for the copies that the
 // sequencer makes until those have arrived.
-type onward struct {
+type sequencerFlow struct {
 	*flow
 	diskroom.Demand
 	left  atomic.Int64 // bytes that Done has yet to return
@@ -45,7 +45,7 @@ type onward struct {
 }
 
 // Done implements queue.Flow.
-func (o *onward) Done(n int) {
+func (o *sequencerFlow) Done(n int) {
 	o.flow.Done(n)
 	if o.left.Add(-int64(n)) <= 0 && !o.ended.Swap(true) {
 		o.countApart(-o.Bytes)
@@ -62,7 +62,7 @@ func (p *Publisher) countOnward(b *pendingBlock, size int) {
 }
 
 // pass sends the blocks of k on, one by one, until one has to wait for room on the disks. order is held.
-func (h *publishBuffer) pass(k *parcel) quota.Wait {
+func (h *publishBuffer) pass(k *heldPush) quota.Wait {
 	for ; len(k.blocks) > 0; k.blocks = k.blocks[1:] {
 		b := k.blocks[0]
 		h.claim.Demand = b.demand()

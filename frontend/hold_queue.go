@@ -64,7 +64,7 @@ func (h *publishBuffer) holdForQueue(b heldBlock) bool {
 		h.work.Go(func() { h.serveQueueBuffer(l) })
 	}
 	l.blocks = append(l.blocks, b)
-	h.pileAtQueue(b.to, b.weight)
+	h.addQueueBacklog(b.to, b.weight)
 	if l.full && h.mustShed() && len(l.heavy) == 0 {
 		l.heavy <- struct{}{}
 	}
@@ -148,7 +148,7 @@ func (h *publishBuffer) serveQueueBuffer(l *queueBuffer) {
 			}
 			n -= max(b.Block.Count, 1)
 			h.sendInTurn(b)
-			h.pileAtQueue(l.to, -b.weight)
+			h.addQueueBacklog(l.to, -b.weight)
 			h.countShed(-b.shed)
 			h.account(b.from, -b.weight)
 		}

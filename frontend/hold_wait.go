@@ -220,7 +220,7 @@ func (p *Publisher) admitCommit() error {
 	}
 	full := p.forwarded
 	p.forwarded = nil
-	k := p.newParcel(0)
+	k := p.newHeldPush(0)
 	if k == nil {
 		return nil
 	}
@@ -251,7 +251,7 @@ func (p *Publisher) admitCommit() error {
 }
 
 // admitOnce waits until k, which is of a directCall, may be published.
-func (h *publishBuffer) admitOnce(k *parcel) error {
+func (h *publishBuffer) admitOnce(k *heldPush) error {
 	if h.once.exempt {
 		h.admitWill(k)
 		return nil

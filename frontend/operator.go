@@ -127,7 +127,7 @@ type directCall struct {
 }
 
 // passOnce waits until k is admitted for all its queues, and publishes it.
-func (h *publishBuffer) passOnce(k *parcel) {
+func (h *publishBuffer) passOnce(k *heldPush) {
 	call := h.once
 	if call.err == nil {
 		call.err = h.admitOnce(k)

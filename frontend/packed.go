@@ -27,7 +27,7 @@ func (p *Publisher) PublishPacked(to queue.Handle, r block.Record, chain *queue.
 	batch := &queue.Batch{First: p.seq + 1, Last: p.seq + p.gathered, Complete: p.completePacked}
 	p.unreported.received += p.gathered
 	p.unreported.routed += p.gathered
-	held := p.newParcel(r.Len())
+	held := p.newHeldPush(r.Len())
 	p.seq, p.gathered, p.bodies = batch.Last, 0, 0
 
 	pub := &queue.Publication{Batch: batch, Seqs: []uint64{batch.First}, Flow: &p.c.flow, Chain: chain}

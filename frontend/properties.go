@@ -33,7 +33,7 @@ func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 		return p.fail(wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", bodySize, limit))
 	}
 	if p.vhost == nil || p.crowded || bodySize > budget.Allowance {
-		if err := p.awaitPiles(properties); err != nil {
+		if err := p.awaitBacklogs(properties); err != nil {
 			return err
 		}
 	}

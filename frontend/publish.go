@@ -99,7 +99,7 @@ type Publisher struct {
 	bodies    uint64                  // bytes
 	forwarded map[*routing.Queue]bool // see noteForwarded
 	blockable bool                    // a target blocks publishers
-	crowded   bool                    // each message must look for a pile, not only the first
+	crowded   bool                    // each message must look for a backlog, not only the first
 }
 
 // routeMemo caches the route of the last message.

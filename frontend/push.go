@@ -80,9 +80,9 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	if p.mode == ModePlain && len(p.pending) > 0 {
 		p.c.gave.Add(int64(p.pending[0].block.Count))
 	}
-	var held *parcel
+	var held *heldPush
 	if tx == nil { // see admitCommit
-		held = p.newParcel(p.bytes + p.onward)
+		held = p.newHeldPush(p.bytes + p.onward)
 	}
 	for i := range p.pending {
 		b := &p.pending[i]
@@ -90,7 +90,7 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 		pub := &queue.Publication{Block: b.block, Buffer: b.buffer, Batch: batch, Flow: &p.c.flow, Inline: inline,
 			More: inline && p.ch.more, Unawaited: batch == nil}
 		if b.onward.Bytes > 0 {
-			pub.Flow = &onward{flow: &p.c.flow, Demand: b.onward}
+			pub.Flow = &sequencerFlow{flow: &p.c.flow, Demand: b.onward}
 		}
 		if batch != nil {
 			if p.first != 0 && b.seqs == nil && (b.first != batch.First || b.block.Count != int(batch.Last-batch.First+1)) {

@@ -12,14 +12,14 @@ import (
 // Budget returns the node's memory for input.
 func (s *Server) Budget() *budget.Budget { return s.opts.Budget }
 
-// debtor is the budget.Client of an open connection.
-type debtor struct{ *Conn }
+// budgetClient is the budget.Client of an open connection.
+type budgetClient struct{ *Conn }
 
-func (d debtor) Describe() string {
+func (d budgetClient) Describe() string {
 	return "connection '" + d.title() + "' of user '" + d.user.Name + "'"
 }
 
-func (d debtor) Owner() string {
+func (d budgetClient) Owner() string {
 	if d.user == nil {
 		return ""
 	}
@@ -27,22 +27,22 @@ func (d debtor) Owner() string {
 }
 
 // Excused holds in a mild alarm too, because a frame above mildFrame waits for its end.
-func (d debtor) Excused() bool {
+func (d budgetClient) Excused() bool {
 	return d.srv.alarm.Load() != nil || d.committing.Load() > 0 || d.paused.Load() > 0 && !d.Out.Crowded()
 }
 
-func (d debtor) Evict() {
+func (d budgetClient) Evict() {
 	d.End(wire.Errorf(wire.ResourceError, "the client has stopped within a message or transaction, and others wait for its memory"))
 }
 
 // Reserve takes n bytes from the node's budget; Account.Release gives them back. Before it blocks it
 // calls waiting, which has the job of Owner.Waiting. The only error is ErrEnding.
 func (c *Conn) Reserve(use budget.Use, n int64, waiting func()) error {
-	return c.reserve(use, n, waiting, c.ownPile)
+	return c.reserve(use, n, waiting, c.ownBacklog)
 }
 
-// reserve is Reserve for a message that must not join the pile that ahead returns.
-func (c *Conn) reserve(use budget.Use, n int64, waiting func(), ahead func() pile) error {
+// reserve is Reserve for a message that must not join the backlog that ahead returns.
+func (c *Conn) reserve(use budget.Use, n int64, waiting func(), ahead func() heldBacklog) error {
 	has := c.Account.Total()
 	// Interleaved messages cannot wait for each other. A single one never reaches this bound.
 	if most := max(c.opts.Budget.Memory()/2, 4*c.opts.MaxMessageSize); has > most {
@@ -57,8 +57,8 @@ func (c *Conn) reserve(use budget.Use, n int64, waiting func(), ahead func() pil
 	defer c.Resume()
 	c.srv.rations.rivals.Add(1)
 	defer c.srv.rations.rivals.Add(-1)
-	for c.awaitPile(ahead) == nil && c.Account.Reserve(use, n, c.interrupt) {
-		if ahead().low == nil { // the messages before this one may have made a pile
+	for c.awaitBacklog(ahead) == nil && c.Account.Reserve(use, n, c.interrupt) {
+		if ahead().low == nil { // the messages before this one may have made a backlog
 			return nil
 		}
 		c.Account.Release(use, n)

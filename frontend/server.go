@@ -45,10 +45,10 @@ type Server struct {
 
 	pausing atomic.Int32 // readers that pause in takeTurn
 
-	aside     slots.Pool // see stepAside
-	piles     piles
-	roomLocks roomLocks
-	output    outputLine
+	aside        slots.Pool // see stepAside
+	heldBacklogs heldBacklogs
+	roomLocks    roomLocks
+	output       outputLine
 
 	failures   recent.Table[application, Failures]
 	departures departureLog

@@ -52,7 +52,7 @@ func (s *Server) publishWill(call *directCall, access *cluster.Access, user *aut
 }
 
 // admitWill waits until the will in k has passed the quotas, or can wait no longer.
-func (h *publishBuffer) admitWill(k *parcel) {
+func (h *publishBuffer) admitWill(k *heldPush) {
 	c := h.c
 	if h.once.held == nil || !upgrade.WillQuota.In(c.Metadata()) {
 		return
@@ -65,8 +65,8 @@ func (h *publishBuffer) admitWill(k *parcel) {
 		return
 	}
 	patience, weight := h.once.held(), closedWeight+int(k.Cost[quota.Bytes]+k.Cost[quota.Stored])
-	h.pileUp(obstacle{wills: true}, weight)
-	defer h.pileUp(obstacle{wills: true}, -weight)
+	h.addBacklog(bottleneck{wills: true}, weight)
+	defer h.addBacklog(bottleneck{wills: true}, -weight)
 	for ; over != nil; over = admit() {
 		if patience.Err() != nil || c.srv.Refusing() {
 			k.Withdraw()
@@ -98,9 +98,9 @@ func (h *publishBuffer) sendWill(blocks []heldBlock) {
 			continue
 		}
 		call.waited = true
-		h.pileUp(obstacle{wills: true}, closedWeight+int(size))
+		h.addBacklog(bottleneck{wills: true}, closedWeight+int(size))
 		sent := h.awaitWillRoom(b, size <= smallWill)
-		h.pileUp(obstacle{wills: true}, -closedWeight-int(size))
+		h.addBacklog(bottleneck{wills: true}, -closedWeight-int(size))
 		if !sent {
 			h.refuse(blocks[i:]...)
 			return
@@ -127,7 +127,7 @@ func (h *publishBuffer) awaitWillRoom(b heldBlock, small bool) bool {
 // this bounds them. A client that resumes a session may be the one to make room, and adds no waiting will
 // to its earlier one.
 func (c *Conn) RefusesWill(resumes bool) string {
-	if p, _ := c.srv.piles.get(c.VHost, obstacle{wills: true}); !resumes && p.weight > c.opts.Budget.Share(budget.Held) {
+	if p, _ := c.srv.heldBacklogs.get(c.VHost, bottleneck{wills: true}); !resumes && p.weight > c.opts.Budget.Share(budget.Held) {
 		return "too many wills of the vhost wait for a quota or for disk space"
 	}
 	return c.Access.Quotas().Overdraw(0)

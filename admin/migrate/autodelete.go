@@ -97,7 +97,7 @@ type fetcher struct {
 	pause  time.Duration
 }
 
-func (c *conduit) attachFetcher(ctx context.Context, q *queueInfo, window int64) error {
+func (c *forwarder) attachFetcher(ctx context.Context, q *queueInfo, window int64) error {
 	in := c.readingConnKey(c.connKey(c.from), q)
 	getter, err := with(ctx, c.r.pool, in, func(conn link.Conn) (link.Getter, error) { return link.OpenGetter(ctx, conn, q.Queue) })
 	if err != nil {

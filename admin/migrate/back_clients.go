@@ -11,16 +11,16 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// habits are what the connected consumers do, and no definition shows.
-type habits struct {
+// consumerUsage are what the connected consumers do, and no definition shows.
+type consumerUsage struct {
 	consumers []*adminv1.Consumer
 	// globalPrefetch holds the queues with a consumer whose channel has a global prefetch, and its user.
 	globalPrefetch map[name]string
 }
 
-// observe reads the habits. A global prefetch that an earlier plan on this node has seen still
+// observe reads the usage. A global prefetch that an earlier plan on this node has seen still
 // counts, because workers are often stopped between a dry run and the real one.
-func (s *Service) observe(ctx context.Context, state *meta.State) (habits, error) {
+func (s *Service) observe(ctx context.Context, state *meta.State) (consumerUsage, error) {
 	consumers, channels, err := s.host.Consumers(ctx)
 	type channel struct {
 		connection string
@@ -39,7 +39,7 @@ func (s *Service) observe(ctx context.Context, state *meta.State) (habits, error
 			s.globalPrefetch.Store(name{c.GetVhost(), c.GetQueue()}, c.GetUser())
 		}
 	}
-	h := habits{consumers: consumers, globalPrefetch: make(map[name]string)}
+	h := consumerUsage{consumers: consumers, globalPrefetch: make(map[name]string)}
 	for key, user := range s.globalPrefetch.Range {
 		if n := key.(name); state.Queue(n.VHost, n.Name) != nil {
 			h.globalPrefetch[n] = user.(string)

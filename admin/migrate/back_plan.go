@@ -21,7 +21,7 @@ import (
 // backPlan is what the way back has to do, and the report about it.
 type backPlan struct {
 	*plan
-	habits
+	consumerUsage
 	here   *survey
 	state  *meta.State
 	target definitions.Target
@@ -64,7 +64,7 @@ func (s *Service) planBack(ctx context.Context, sp, before *spec, api *managemen
 		return nil, err
 	}
 	p.target = s.target(p.there)
-	if p.habits, err = s.observe(ctx, p.state); err != nil {
+	if p.consumerUsage, err = s.observe(ctx, p.state); err != nil {
 		return nil, err
 	}
 	if sp.Back {

@@ -23,8 +23,8 @@ const (
 	crashPause = 30 * time.Second
 )
 
-// approach is how a pair reads its queue at RabbitMQ.
-type approach struct {
+// readMode is how a pair reads its queue at RabbitMQ.
+type readMode struct {
 	avoided *bool // whether the last crash was over AMQP 1.0; nil after a round that has ended well
 	crashes int   // since the last round that has ended well
 	crash   error
@@ -156,7 +156,7 @@ func (t *transfer) sortOne(ctx context.Context) error {
 	if t.received == before { // another consumer has the rest
 		t.sorting = nil
 	} else if t.metered() {
-		t.change(func(now *pairState) { now.wear.most = s.most })
+		t.change(func(now *pairState) { now.limitUse.most = s.most })
 	}
 	return nil
 }
@@ -179,9 +179,9 @@ func (t *transfer) afterCrash(ctx context.Context, crash error) error {
 	switch {
 	case t.sorting != nil:
 		t.sorting.noteCrash()
-		t.change(func(s *pairState) { s.wear.futile = min(s.wear.futile, 1) }) // each concerns another message
+		t.change(func(s *pairState) { s.limitUse.futile = min(s.limitUse.futile, 1) }) // each concerns another message
 	case t.crashes > 1 || second:
-		t.sorting = &sorting{rotates: t.origin.kind == meta.TypeQuorum, unknown: min(t.window, returned.ready), most: s.wear.most + 1}
+		t.sorting = &sorting{rotates: t.origin.kind == meta.TypeQuorum, unknown: min(t.window, returned.ready), most: s.limitUse.most + 1}
 	default:
 		t.avoided = new(t.amqp10)
 	}
@@ -200,7 +200,7 @@ func (p *pair) noteCrash(crash error) {
 }
 
 // pausedByCrashes reports whether neither protocol has worked of late.
-func (a *approach) pausedByCrashes() bool {
+func (a *readMode) pausedByCrashes() bool {
 	return a.crashes >= maxCrashes && time.Since(a.crashed) < crashPause
 }
 
@@ -238,5 +238,5 @@ func (p *pair) leaveRabbit() {
 		p.r.pool.drop(l)
 	}
 	p.ownConns = nil
-	p.change(func(s *pairState) { s.wear.reserved = tally{} })
+	p.change(func(s *pairState) { s.limitUse.reserved = tally{} })
 }

@@ -30,8 +30,8 @@ type tally struct {
 
 func (t tally) covers(other tally) bool { return t.most >= other.most && t.futile >= other.futile }
 
-// wear is a pair's use of a delivery limit.
-type wear struct {
+// limitUse is a pair's use of a delivery limit.
+type limitUse struct {
 	tally
 	reserved tally // what holds if the node is killed now; zero unless the pair reads
 	saved    tally // the metadata has at least this
@@ -50,12 +50,12 @@ func (q *queueInfo) countsReturns() bool { return q.kind == meta.TypeQuorum && q
 
 // critical reports whether a failure may cost a message. The margin is for failures of applications
 // that the migration has not seen.
-func (w *wear) critical(limit int64) bool { return w.most >= limit-limit/10 }
+func (w *limitUse) critical(limit int64) bool { return w.most >= limit-limit/10 }
 
 var errInterrupted = errors.New("before the migration last changed its phase or its node")
 
 // forbids returns why a queue with a delivery limit must not be read, or nil.
-func (w *wear) forbids(limit int64) error {
+func (w *limitUse) forbids(limit int64) error {
 	cause := cmp.Or(w.cause, errInterrupted)
 	const stopped = "the transfer has stopped, because broken readings may have used %d of the %d returns that RabbitMQ's delivery limit allows (%.200v): "
 	switch {
@@ -70,20 +70,20 @@ func (w *wear) forbids(limit int64) error {
 	return nil
 }
 
-// wornOut reports whether the transfer has stopped for the sake of the delivery limit.
-func (s *pairState) wornOut() bool {
+// stoppedAtLimit reports whether the transfer has stopped for the sake of the delivery limit.
+func (s *pairState) stoppedAtLimit() bool {
 	q := s.queues[there]
-	return q != nil && q.countsReturns() && s.wear.forbids(q.deliveryLimit) != nil
+	return q != nil && q.countsReturns() && s.limitUse.forbids(q.deliveryLimit) != nil
 }
 
 // rests reports whether the pause after a failure lasts. It grows, so that a passing fault uses few returns.
-func (w *wear) rests() bool {
+func (w *limitUse) rests() bool {
 	const doublings = 4
 	return w.cause != nil && w.futile > roundCost && time.Since(w.failed) < restPause<<min(w.futile/2, doublings)
 }
 
 // fail records a broken reading, which was the given one of its round.
-func (w *wear) fail(reading int64, cause error) {
+func (w *limitUse) fail(reading int64, cause error) {
 	w.futile += reading
 	w.failed, w.cause = time.Now(), cause
 	w.risk = false
@@ -93,12 +93,12 @@ func (w *wear) fail(reading int64, cause error) {
 }
 
 // reserve notes the cost of the next round. No second reading takes a message beyond the limit.
-func (w *wear) reserve(limit int64) {
+func (w *limitUse) reserve(limit int64) {
 	w.reserved = tally{most: min(w.most+roundCost, max(limit, w.most+1)), futile: w.futile + roundCost}
 }
 
 // toSave returns what the next job must assume.
-func (w *wear) toSave() tally {
+func (w *limitUse) toSave() tally {
 	return tally{max(w.most, w.reserved.most), max(w.futile, w.reserved.futile)}
 }
 
@@ -109,25 +109,25 @@ func (p *pair) mayRead(s *pairState) error {
 		return p.crash
 	case !q.countsReturns():
 		return nil
-	case s.wear.rests():
-		return cmp.Or(s.wear.forbids(q.deliveryLimit), s.wear.cause)
+	case s.limitUse.rests():
+		return cmp.Or(s.limitUse.forbids(q.deliveryLimit), s.limitUse.cause)
 	default:
-		return s.wear.forbids(q.deliveryLimit)
+		return s.limitUse.forbids(q.deliveryLimit)
 	}
 }
 
 // forgetReturns notes that all messages that the pair has returned have moved.
-func (p *pair) forgetReturns() { p.change(func(s *pairState) { s.wear.most = 0 }) }
+func (p *pair) forgetReturns() { p.change(func(s *pairState) { s.limitUse.most = 0 }) }
 
 // awaitReserve waits until the metadata has the cost of a failure in the next round with q.
 func (p *pair) awaitReserve(ctx context.Context, q *queueInfo) error {
-	before := p.look().wear
+	before := p.look().limitUse
 	if err := before.forbids(q.deliveryLimit); err != nil {
 		return err
 	}
-	p.change(func(s *pairState) { s.wear.reserve(q.deliveryLimit) })
+	p.change(func(s *pairState) { s.limitUse.reserve(q.deliveryLimit) })
 	for begin := time.Now(); time.Since(begin) < requestTimeout; {
-		if w := p.look().wear; w.saved.covers(w.reserved) {
+		if w := p.look().limitUse; w.saved.covers(w.reserved) {
 			return nil
 		}
 		p.r.unsaved.Store(true)
@@ -143,7 +143,7 @@ func (r *runner) prepareTallies() map[*pair]tally {
 	all := make(map[*pair]tally)
 	for _, p := range r.pairs {
 		p.change(func(s *pairState) {
-			w, next := &s.wear, s.wear.toSave()
+			w, next := &s.limitUse, s.limitUse.toSave()
 			w.saved = tally{min(w.saved.most, next.most), min(w.saved.futile, next.futile)}
 			if next != (tally{}) {
 				all[p] = next
@@ -153,11 +153,11 @@ func (r *runner) prepareTallies() map[*pair]tally {
 	return all
 }
 
-// reviewWear looks for discarded messages in a new survey, and forgets the failures of an empty queue.
-func (r *runner) reviewWear(p *pair) {
+// reviewLimitUse looks for discarded messages in a new survey, and forgets the failures of an empty queue.
+func (r *runner) reviewLimitUse(p *pair) {
 	var discarded bool
 	p.change(func(s *pairState) {
-		w, q := &s.wear, s.queues[there]
+		w, q := &s.limitUse, s.queues[there]
 		if q == nil || !q.countsReturns() {
 			w.expected = 0
 			return
@@ -186,23 +186,23 @@ func (r *runner) reviewWear(p *pair) {
 // mayBeConsumed reports whether applications may have taken messages at RabbitMQ since a failure. The
 // statistics show a new consumer late.
 func (r *runner) mayBeConsumed(vhost string, s *pairState) bool {
-	unobserved := time.Since(s.wear.failed) > requestTimeout
+	unobserved := time.Since(s.limitUse.failed) > requestTimeout
 	return unobserved || slices.ContainsFunc(r.surveys[there].clients, func(c *adminv1.MigrationClient) bool {
 		return c.GetVhost() == vhost && (c.GetRole() == roleUnknown || slices.Contains(s.queues[there].clients, c.GetName()))
 	})
 }
 
 // shrinkReserve follows a tally that has fallen during a reading.
-func (w *wear) shrinkReserve(limit int64) {
+func (w *limitUse) shrinkReserve(limit int64) {
 	if w.reserved != (tally{}) {
 		w.reserve(limit)
 	}
 }
 
-// checkCount reports a loss at the end of the migration, which may come before reviewWear trusts the
+// checkCount reports a loss at the end of the migration, which may come before reviewLimitUse trusts the
 // counts. The queue at RabbitMQ is empty.
 func (p *pair) checkCount() {
-	if p.moved[there].Load() < p.look().wear.expected {
+	if p.moved[there].Load() < p.look().limitUse.expected {
 		p.r.lose(lostToLimit(p.name))
 	}
 }
@@ -216,8 +216,8 @@ func (t *transfer) expectBacklog() {
 		return
 	}
 	t.change(func(now *pairState) {
-		if now.wear.failed.After(s.at) {
-			now.wear.expected = max(now.wear.expected, s.moved+uint64(s.counts[there].ready))
+		if now.limitUse.failed.After(s.at) {
+			now.limitUse.expected = max(now.limitUse.expected, s.moved+uint64(s.counts[there].ready))
 		}
 	})
 }

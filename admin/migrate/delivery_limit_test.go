@@ -56,7 +56,7 @@ func TestAnAttemptIncludesTheOtherProtocol(t *testing.T) {
 		cause   error
 		goesOn  bool
 	}{{11, crash, true}, {11, io.ErrUnexpectedEOF, false}, {18, crash, false}} {
-		w := wear{tally: tally{most: c.returns, futile: 10}, retry: true, risk: true}
+		w := limitUse{tally: tally{most: c.returns, futile: 10}, retry: true, risk: true}
 		w.fail(1, c.cause)
 		if err := w.forbids(20); (err == nil) != c.goesOn {
 			t.Errorf("after %d returns and %v: %v", c.returns, c.cause, err)

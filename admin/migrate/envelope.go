@@ -244,7 +244,7 @@ func annotate(m *link.Message, headers wire.Table) {
 
 // address10 returns the address at RabbitMQ for an addressed message that must go there over AMQP 1.0,
 // and otherwise "".
-func (c *conduit) address10(m *link.Message) string {
+func (c *forwarder) address10(m *link.Message) string {
 	switch {
 	case c.from == there || !has10(m) || !native10(c.r.spec.Version):
 		return ""

@@ -83,7 +83,7 @@ func TestRefusalsAreWaitedOutWithOneRepeat(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r, sink := new(Service).newRunner(&spec{}), &closingSink{refuses: 3, until: time.Now().Add(2 * time.Minute)}
-		c := &conduit{pair: r.pair(name{"/", "q"}), from: there, destination: &queueInfo{}, sink: sink}
+		c := &forwarder{pair: r.pair(name{"/", "q"}), from: there, destination: &queueInfo{}, sink: sink}
 		conn := &recordingConn{until: time.Now().Add(time.Minute)}
 		r.pool.slots.Store(c.connKey(here), newSlot(conn))
 		r.remote.Store(&survey{queues: map[name]*queueInfo{{"/", "replies"}: {QueueDeclare: wire.QueueDeclare{Exclusive: true}}}})

@@ -83,7 +83,7 @@ func TestPropertiesFromMQTTArePublishable(t *testing.T) {
 	t.Parallel()
 	headers := wire.Table{}.Set("BCC", wire.String("a")).Set("CC", wire.ArrayValue(wire.String("b")))
 	m := link.Message{Properties: (&wire.Properties{Expiration: "4294967295000", Headers: headers}).Append(nil)}
-	err := (&conduit{from: there, destination: new(queueInfo)}).address(&m)
+	err := (&forwarder{from: there, destination: new(queueInfo)}).address(&m)
 	p := propertiesOf(m.Properties)
 	if err != nil || p.Expiration != "315360000000" || p.Headers[0].Name != "x-migration-BCC" || p.Headers[1].Name != "CC" {
 		t.Errorf("got %+v, %v", p, err)

@@ -10,7 +10,7 @@ import (
 
 var errUnplaced = errors.New("messages could be neither moved nor replaced with copies")
 
-// meter is a source at RabbitMQ that keeps its pair's wear up to date. Only Cancel may be called
+// meter is a source at RabbitMQ that keeps its pair's use of the delivery limit up to date. Only Cancel may be called
 // by another goroutine than that of the pair.
 type meter struct {
 	link.Returner
@@ -47,7 +47,7 @@ func (m *meter) Receive(ctx context.Context) ([]link.Message, error) {
 	for _, failures := range m.inHand {
 		worst = max(worst, int64(failures))
 	}
-	m.record(func(w *wear) {
+	m.record(func(w *limitUse) {
 		w.most = max(w.most, worst)
 		if fresh { // returned messages come first, so all of them are in hand or have moved
 			w.most = worst
@@ -59,11 +59,11 @@ func (m *meter) Receive(ctx context.Context) ([]link.Message, error) {
 	return batch, err
 }
 
-// record changes the wear, and has it saved soon if the next job would assume too little.
-func (m *meter) record(f func(*wear)) {
+// record changes the use of the delivery limit, and has it saved soon if the next job would assume too little.
+func (m *meter) record(f func(*limitUse)) {
 	m.pair.change(func(s *pairState) {
-		f(&s.wear)
-		if !s.wear.saved.covers(s.wear.toSave()) {
+		f(&s.limitUse)
+		if !s.limitUse.saved.covers(s.limitUse.toSave()) {
 			m.pair.r.unsaved.Store(true)
 		}
 	})
@@ -77,7 +77,7 @@ func (m *meter) Ack(tags ...uint64) error {
 	if err := m.Returner.Ack(tags...); err != nil {
 		return err
 	}
-	m.record(func(w *wear) {
+	m.record(func(w *limitUse) {
 		if w.futile > 0 {
 			m.pair.r.unsaved.Store(true)
 		}
@@ -87,7 +87,7 @@ func (m *meter) Ack(tags ...uint64) error {
 }
 
 func (m *meter) Return(tags ...uint64) error {
-	m.record(func(w *wear) {
+	m.record(func(w *limitUse) {
 		for _, tag := range tags {
 			w.most = max(w.most, int64(m.inHand[tag])+1)
 			delete(m.inHand, tag)
@@ -104,7 +104,7 @@ func (m *meter) Close() {
 // settle counts the returns that the end of the source has caused.
 func (m *meter) settle() {
 	var exceeded bool
-	m.record(func(w *wear) {
+	m.record(func(w *limitUse) {
 		broken := !m.drained
 		if broken {
 			w.most++

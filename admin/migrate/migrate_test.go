@@ -45,26 +45,26 @@ func TestOptionsAreRefusedWithoutThePassword(t *testing.T) {
 	}
 }
 
-func TestCourse(t *testing.T) {
+func TestMoveDecision(t *testing.T) {
 	t.Parallel()
 	plain, retry := &queueInfo{}, &queueInfo{ttl: true, deadLetters: true}
 	for i, c := range []struct {
 		spec        spec
 		queue       *queueInfo
 		there, here int64
-		want        *course
+		want        *moveDecision
 	}{
 		{spec{Phase: running}, plain, 0, 0, nil},
-		{spec{Phase: running}, plain, 0, 1, &course{from: there}},
-		{spec{Phase: running}, plain, 1, 1, &course{from: there}},
-		{spec{Phase: running}, plain, 1, 0, &course{from: here}},
-		{spec{Phase: finishing}, plain, 1, 0, &course{from: here}},
-		{spec{Phase: finishing}, plain, 1, 1, &course{there, true, false}},
-		{spec{Phase: finishing, IgnoreIdleClients: true}, plain, 1, 0, &course{there, true, true}},
+		{spec{Phase: running}, plain, 0, 1, &moveDecision{from: there}},
+		{spec{Phase: running}, plain, 1, 1, &moveDecision{from: there}},
+		{spec{Phase: running}, plain, 1, 0, &moveDecision{from: here}},
+		{spec{Phase: finishing}, plain, 1, 0, &moveDecision{from: here}},
+		{spec{Phase: finishing}, plain, 1, 1, &moveDecision{there, true, false}},
+		{spec{Phase: finishing, IgnoreIdleClients: true}, plain, 1, 0, &moveDecision{there, true, true}},
 		{spec{Phase: finishing}, retry, 0, 0, nil},
-		{spec{Phase: finishing, RestartDelays: true}, retry, 0, 0, &course{there, true, true}},
-		{spec{Phase: aborting}, plain, 0, 0, &course{here, true, true}},
-		{spec{Phase: aborting}, plain, 0, 1, &course{from: there}},
+		{spec{Phase: finishing, RestartDelays: true}, retry, 0, 0, &moveDecision{there, true, true}},
+		{spec{Phase: aborting}, plain, 0, 0, &moveDecision{here, true, true}},
+		{spec{Phase: aborting}, plain, 0, 1, &moveDecision{from: there}},
 	} {
 		s := pairState{queues: [2]*queueInfo{plain, c.queue}}
 		if got, ok := s.choose(&c.spec, [2]int64{c.there, c.here}); ok != (c.want != nil) || ok && got != *c.want {

@@ -31,12 +31,12 @@ type pair struct {
 	pulled        time.Time // when the last transfer from RabbitMQ ended
 	sawExpiration bool      // in a message at RabbitMQ
 	ownConns      []connKey
-	approach
+	readMode
 	kinds
 	streamReading
 
-	scales   [2]scale    // each belongs to the goroutine that reads its side
-	conduits [2]*conduit // the last that each goroutine has opened under guard
+	sizeEstimates [2]sizeEstimate // each belongs to the goroutine that reads its side
+	forwarders    [2]*forwarder   // the last that each goroutine has opened under guard
 
 	mu    sync.Mutex
 	state pairState
@@ -54,7 +54,7 @@ type pairState struct {
 	expiring bool          // the first messages wait to expire and be dead-lettered
 	stopped  bool          // by a panic, for the rest of the run
 	withheld string        // why the messages stay at RabbitMQ, or ""; see hold.go
-	wear     wear
+	limitUse limitUse
 
 	publishers publishers
 
@@ -119,8 +119,8 @@ func (s *pairState) worked() bool {
 	return s.queues[there].worked || s.queues[here].worked || !s.polled[there].IsZero() || !s.polled[here].IsZero()
 }
 
-// course is a decision to move messages.
-type course struct {
+// moveDecision is a decision to move messages.
+type moveDecision struct {
 	from side
 	// drain moves all messages. Otherwise the destination gets only a few windows ahead.
 	drain bool
@@ -129,10 +129,10 @@ type course struct {
 }
 
 // choose decides where the messages of a complete pair go, given the applications' consumers.
-func (s *pairState) choose(sp *spec, consumers [2]int64) (c course, ok bool) {
+func (s *pairState) choose(sp *spec, consumers [2]int64) (c moveDecision, ok bool) {
 	for _, at := range sides {
 		if q, other := s.queues[at], s.queues[at.other()]; q.private() || other.standIn() {
-			return course{from: at.other()}, q.private() && other.standIn()
+			return moveDecision{from: at.other()}, q.private() && other.standIn()
 		}
 	}
 	wants := func(at side) bool {
@@ -142,17 +142,17 @@ func (s *pairState) choose(sp *spec, consumers [2]int64) (c course, ok bool) {
 	}
 	switch old := sp.leaving(); {
 	case wants(old.other()):
-		return course{from: old, drain: sp.ending()}, true
+		return moveDecision{from: old, drain: sp.ending()}, true
 	case wants(old) && !sp.IgnoreIdleClients:
-		return course{from: old.other()}, true
+		return moveDecision{from: old.other()}, true
 	default:
-		return course{from: old, drain: true, unasked: true}, sp.ending() && (sp.RestartDelays || !s.retries())
+		return moveDecision{from: old, drain: true, unasked: true}, sp.ending() && (sp.RestartDelays || !s.retries())
 	}
 }
 
 // waits reports whether a transfer stays attached to an empty queue. That spares a consumer here
 // the wait for the next survey, and an auto-delete queue lives as long as its counterpart.
-func (s *pairState) waits(c course) bool {
+func (s *pairState) waits(c moveDecision) bool {
 	q := s.queues[c.from]
 	return !c.unasked && (c.from == there || q.AutoDelete || q.standIn())
 }
@@ -212,12 +212,12 @@ func (p *pair) spawn(ctx context.Context, i side, step func() (again bool, err e
 // guard runs the work of goroutine i. A panic stops the pair, because each further attempt would count
 // against the delivery limit of the same messages.
 func (p *pair) guard(i side, work func() error) (err error) {
-	defer func() { p.conduits[i] = nil }()
+	defer func() { p.forwarders[i] = nil }()
 	if contain.Run(contain.Link, func() { err = work() }) == nil {
 		return err
 	}
 	p.change(func(s *pairState) { s.stopped = true })
-	if c := p.conduits[i]; c != nil {
+	if c := p.forwarders[i]; c != nil {
 		_ = contain.Run(contain.Link, func() { // it logs a panic
 			c.closeSink()
 			// An auto-delete queue would go with its consumer.

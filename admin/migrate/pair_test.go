@@ -37,7 +37,7 @@ func TestPanicStopsOnePair(t *testing.T) {
 			for range 2 {
 				p.spawn(t.Context(), 0, func() (bool, error) {
 					if steps++; queue != "sound" {
-						p.conduits[0] = &conduit{pair: p, from: there, source: source}
+						p.forwarders[0] = &forwarder{pair: p, from: there, source: source}
 						panic(contain.Drill(queue))
 					}
 					return false, nil

@@ -156,7 +156,7 @@ func (t *transfer) seeksSample() bool {
 
 // unsampled returns how many messages the sample lacks. It has fewer if they are large.
 func (t *transfer) unsampled() int64 {
-	return int64(link.Window(sampleSize, t.scales[there].heaviest)) - t.sampled
+	return int64(link.Window(sampleSize, t.sizeEstimates[there].heaviest)) - t.sampled
 }
 
 // sampleWindow returns the prefetch count while the transfer seeks its sample.

@@ -77,7 +77,7 @@ func TestWindowFollowsTheSizes(t *testing.T) {
 	t.Parallel()
 	const prefetch, large = 256, 3 << 20
 	batch := func(n, size int) []link.Message { return slices.Repeat([]link.Message{{Body: make([]byte, size)}}, n) }
-	var s scale
+	var s sizeEstimate
 	expect := func(when string, q *queueInfo, want int64) {
 		t.Helper()
 		if got := s.safeWidth(q, prefetch); got != want {

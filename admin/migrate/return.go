@@ -14,7 +14,7 @@ import (
 
 // returnExchange names the return exchange for the messages of an original one, and notes that
 // declareReturns has to declare it.
-func (c *conduit) returnExchange(original string) string {
+func (c *forwarder) returnExchange(original string) string {
 	if c.returns[original] == "" {
 		if c.returns == nil {
 			c.returns = make(map[string]string)
@@ -30,7 +30,7 @@ func (c *conduit) returnExchange(original string) string {
 	return c.returns[original]
 }
 
-func (c *conduit) declareReturns(ctx context.Context) error {
+func (c *forwarder) declareReturns(ctx context.Context) error {
 	for ; len(c.undeclared) > 0; c.undeclared = c.undeclared[1:] {
 		original := c.undeclared[0]
 		if err := c.r.extendRights(ctx, name{c.VHost, original}, c.returns[original]); err != nil {

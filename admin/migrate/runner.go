@@ -37,7 +37,7 @@ type runner struct {
 	moved     [2]atomic.Uint64       // messages that have left each side
 	drains    atomic.Int32           // transfers that no consumer waits for
 	losses    losses
-	unsaved   atomic.Bool   // a pair needs its wear in the metadata
+	unsaved   atomic.Bool   // a pair needs its use of the delivery limit in the metadata
 	extending tasks.Mutex   // guards extended, and is held while permissions change
 	extended  map[name]bool // see extendRights
 	workers   sync.WaitGroup
@@ -162,7 +162,7 @@ func (r *runner) survey(ctx context.Context, api *management) error {
 	r.match()
 	r.surveyPublishers(ctx, api)
 	for _, p := range r.pairs {
-		r.reviewWear(p)
+		r.reviewLimitUse(p)
 	}
 	return nil
 }

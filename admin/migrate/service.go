@@ -44,7 +44,7 @@ type Service struct {
 	log     *slog.Logger
 
 	live           atomic.Pointer[report] // nil unless this node runs the job
-	globalPrefetch sync.Map               // habits.globalPrefetch of the last plan
+	globalPrefetch sync.Map               // consumerUsage.globalPrefetch of the last plan
 	// starting keeps an interrupted Start from deleting the user that its repetition has created.
 	starting tasks.Mutex
 	// releasing lets the repetition of an interrupted command wait for that command's release.

@@ -120,7 +120,7 @@ func (r *runner) describePair(p *pair) *adminv1.MigrationQueue {
 		Vhost: text(p.VHost), Name: text(p.Name), Type: remote.kind, State: "idle", Problem: text(r.problem(p.name, &s)),
 		Left: uint64(remote.messages), Unacknowledged: uint64(remote.unacked), ConsumersThere: remote.clients,
 		Here: uint64(local.messages), ConsumersHere: uint64(local.consumers), Moved: p.moved[there].Load(), Returned: p.moved[here].Load(),
-		FailedDeliveries: uint32(s.wear.most), FailedWithoutProgress: uint32(s.wear.futile),
+		FailedDeliveries: uint32(s.limitUse.most), FailedWithoutProgress: uint32(s.limitUse.futile),
 	}
 	if s.attached[here] && out.ConsumersHere > 0 {
 		out.ConsumersHere--
@@ -184,7 +184,7 @@ func (r *runner) progress(tallies map[*pair]tally) []byte {
 		if tallies[p].futile == 0 {
 			continue
 		}
-		if s := p.look(); s.wornOut() { // see awaitsRetry
+		if s := p.look(); s.stoppedAtLimit() { // see awaitsRetry
 			q.State = stateStuck
 		}
 	}
@@ -239,7 +239,7 @@ func (r *runner) load() {
 		p.moved[here].Store(q.GetReturned())
 		saved := tally{int64(q.GetFailedDeliveries()), int64(q.GetFailedWithoutProgress())}
 		commanded := progress.GetRevision() != r.spec.revision
-		p.state.wear = wear{tally: saved, saved: saved, failed: time.Now(), retry: commanded, risk: commanded && r.spec.Risks}
+		p.state.limitUse = limitUse{tally: saved, saved: saved, failed: time.Now(), retry: commanded, risk: commanded && r.spec.Risks}
 	}
 }
 
@@ -269,6 +269,6 @@ func (r *runner) save(ctx context.Context) {
 		}
 	}
 	for p, saved := range tallies {
-		p.change(func(s *pairState) { s.wear.saved = saved })
+		p.change(func(s *pairState) { s.limitUse.saved = saved })
 	}
 }

@@ -231,7 +231,7 @@ func (p *pair) copyStream(stop context.Context, from side) (again bool, _ error)
 }
 
 // appendCopies copies the messages that are not copies themselves, and then moves the bookmark.
-func (c *conduit) appendCopies(ctx context.Context, batch []link.Message, origins [2]string) error {
+func (c *forwarder) appendCopies(ctx context.Context, batch []link.Message, origins [2]string) error {
 	var copies []link.Message
 	var tags []uint64
 	var offset wire.Value
@@ -302,7 +302,7 @@ func (p *pair) checkCopied(ctx context.Context, from side, q *queueInfo, hasMess
 // checkTail returns an error if source has a message that lies beyond the bookmark. It closes source.
 func (p *pair) checkTail(ctx context.Context, source link.Source, from side, mark stream.Response, hasMessages bool) error {
 	defer source.Close()
-	c := &conduit{pair: p, from: from, source: source}
+	c := &forwarder{pair: p, from: from, source: source}
 	for {
 		batch, err := c.receive(ctx)
 		if err := cmp.Or(err, ctx.Err()); err != nil {

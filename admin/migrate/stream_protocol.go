@@ -123,7 +123,7 @@ func (p *pair) subscribe(ctx context.Context, q *queueInfo, start wire.Value) (s
 
 // attachStream starts the consumer of a copy, and returns its window. That is 0 for the stream
 // protocol, whose source keeps its own.
-func (c *conduit) attachStream(ctx context.Context, q *queueInfo, start wire.Value) (window int64, err error) {
+func (c *forwarder) attachStream(ctx context.Context, q *queueInfo, start wire.Value) (window int64, err error) {
 	if c.from == there {
 		source, err := c.subscribe(ctx, q, start)
 		if source != nil {
@@ -141,13 +141,13 @@ func (c *conduit) attachStream(ctx context.Context, q *queueInfo, start wire.Val
 }
 
 // reads10 reports whether a copy over AMQP uses version 1.0.
-func (c *conduit) reads10() bool { return c.from == there && native10(c.r.spec.Version) && !c.detour }
+func (c *forwarder) reads10() bool { return c.from == there && native10(c.r.spec.Version) && !c.detour }
 
-func (c *conduit) streamWindow(q *queueInfo) int64 {
+func (c *forwarder) streamWindow(q *queueInfo) int64 {
 	if c.from == there && (c.singles > 0 || c.detour) {
 		return 1
 	}
-	return c.scales[c.from].safeWidth(q, c.r.spec.Prefetch)
+	return c.sizeEstimates[c.from].safeWidth(q, c.r.spec.Prefetch)
 }
 
 // pullStream is copyStream for the stream at RabbitMQ, and reports whether to call it again at once.
@@ -166,7 +166,7 @@ func (p *pair) pullStream(ctx context.Context) (again bool, err error) {
 
 // admitCopies prepares a batch from RabbitMQ, and reports whether to copy it. A detour ends before a
 // message that AMQP 1.0 can deliver.
-func (c *conduit) admitCopies(batch []link.Message, over091 bool) bool {
+func (c *forwarder) admitCopies(batch []link.Message, over091 bool) bool {
 	if !over091 {
 		for i := range batch {
 			restore(&batch[i])

@@ -23,7 +23,7 @@ const (
 	windowsAhead = 4
 	// roomPause is the pause while these consumers catch up.
 	roomPause = 50 * time.Millisecond
-	// reviewPause is how often a busy transfer reviews its course, and idlePause how often an idle
+	// reviewPause is how often a busy transfer reviews its decision, and idlePause how often an idle
 	// one does.
 	reviewPause = 500 * time.Millisecond
 	idlePause   = 3 * time.Second
@@ -34,7 +34,7 @@ const (
 // situation is a decision, with the counts on which it rests.
 type situation struct {
 	pairState
-	course
+	moveDecision
 	move      bool
 	counts    [2]counts
 	consumers [2]int64 // those of the applications
@@ -42,7 +42,7 @@ type situation struct {
 	at        time.Time
 }
 
-// assess asks the queues and chooses a course.
+// assess asks the queues and chooses a decision.
 func (p *pair) assess(ctx context.Context) (s situation, err error) {
 	s.pairState, s.moved, s.at = p.look(), p.moved[there].Load(), time.Now()
 	if !s.complete() {
@@ -55,7 +55,7 @@ func (p *pair) assess(ctx context.Context) (s situation, err error) {
 		}
 		s.consumers[at] = max(0, s.counts[at].consumers-s.own(at))
 	}
-	s.course, s.move = s.choose(p.r.spec, s.consumers)
+	s.moveDecision, s.move = s.choose(p.r.spec, s.consumers)
 	// A held queue is still counted, which keeps it from expiring while its consumers wait here.
 	s.move = s.move && s.releases(s.from)
 	return s, nil
@@ -104,7 +104,7 @@ func (p *pair) windowFor(room int64) int64 { return max(1, min(int64(p.r.spec.Pr
 func (p *pair) step(ctx context.Context) (again bool, err error) {
 	s, err := p.assess(ctx)
 	ready, to := s.counts[s.from].ready, s.from.other()
-	if err != nil || !s.move || ready == 0 && !s.waits(s.course) || s.unasked && s.expiring && ready > p.heldAbove {
+	if err != nil || !s.move || ready == 0 && !s.waits(s.moveDecision) || s.unasked && s.expiring && ready > p.heldAbove {
 		return false, err
 	}
 	if s.from == there {
@@ -129,13 +129,13 @@ func (p *pair) step(ctx context.Context) (again bool, err error) {
 	return true, p.transfer(ctx, s)
 }
 
-// transfer moves messages while its course holds and the destination has room.
+// transfer moves messages while its decision holds and the destination has room.
 //
 // Unlike a link.Pump, it takes only messages that it can place. Giving one back would mark it as
 // redelivered and count against its delivery limit. An acknowledgement lets the source send more,
 // so a transfer cancels its consumer first unless the destination has room for a whole window.
 type transfer struct {
-	*conduit
+	*forwarder
 	origin         *queueInfo
 	began, last    situation
 	prefetch, free int64
@@ -165,7 +165,7 @@ func (p *pair) transfer(stop context.Context, s situation) (err error) {
 	if t.prefetch = p.windowFor(t.free); s.anchors() {
 		t.prefetch = p.windowFor(p.capacity(s.queues[here], s.counts[here])) // it keeps this window for good
 	}
-	if t.conduit, err = p.open(ctx, s.from, s.queues); err != nil {
+	if t.forwarder, err = p.open(ctx, s.from, s.queues); err != nil {
 		return err
 	}
 	t.obsolete = func(ctx context.Context) bool {
@@ -237,7 +237,7 @@ func (t *transfer) flow(stop, ctx context.Context) (err error) {
 	}
 	t.amqp10 = t.from == there && !t.began.fetches() && t.begins10()
 	t.sampling = t.seeksSample()
-	t.coversReturned = t.sampling && t.look().wear.most > 0 && t.alone() && t.mayKeep() && t.origin.weighed > 0
+	t.coversReturned = t.sampling && t.look().limitUse.most > 0 && t.alone() && t.mayKeep() && t.origin.weighed > 0
 	t.window = t.wantedWindow()
 	t.coversReturned = t.coversReturned && t.window == t.stride()
 	if t.began.fetches() {
@@ -386,12 +386,12 @@ func (t *transfer) continues(stop, ctx context.Context, received int) bool {
 	switch {
 	case !s.move, s.fetches() != t.began.fetches():
 		return false
-	case t.held > 0, s.unasked && s.counts[t.from].ready == 0, received == 0 && !s.waits(s.course):
+	case t.held > 0, s.unasked && s.counts[t.from].ready == 0, received == 0 && !s.waits(s.moveDecision):
 		return false
 	case t.destination.exclusiveConsumer: // once it has moved, it is refused while this one is attached
 		return false
 	}
-	return s.course == t.began.course && t.free >= t.prefetch && t.windowFor(t.free) <= windowsAhead*t.prefetch
+	return s.moveDecision == t.began.moveDecision && t.free >= t.prefetch && t.windowFor(t.free) <= windowsAhead*t.prefetch
 }
 
 // review brings t.last up to date. After an error it is unchanged.

@@ -13,13 +13,13 @@ import (
 // cautiousWindow applies while a queue has large messages at an unknown position.
 const cautiousWindow = 16
 
-// scale is what a pair knows of the sizes of the messages at one side.
-type scale struct {
+// sizeEstimate is what a pair knows of the sizes of the messages at one side.
+type sizeEstimate struct {
 	link.Gauge
 	heaviest int // of all messages so far, in bytes
 }
 
-func (s *scale) weigh(batch []link.Message) {
+func (s *sizeEstimate) weigh(batch []link.Message) {
 	for i := range batch {
 		s.Note(&batch[i])
 		s.heaviest = max(s.heaviest, s.Size())
@@ -27,7 +27,7 @@ func (s *scale) weigh(batch []link.Message) {
 }
 
 // width returns how many messages of q fit into a window. It is prefetch if nothing is known.
-func (s *scale) width(q *queueInfo, prefetch int) int64 {
+func (s *sizeEstimate) width(q *queueInfo, prefetch int) int64 {
 	mean := q.bytes / max(q.weighed, 1)
 	n := link.Window(prefetch, max(s.Size(), int(min(mean, link.WindowBytes))))
 	unexplained := q.bytes - 2*q.weighed*int64(s.heaviest)
@@ -38,7 +38,7 @@ func (s *scale) width(q *queueInfo, prefetch int) int64 {
 }
 
 // safeWidth is width, but 1 until a message has shown its size.
-func (s *scale) safeWidth(q *queueInfo, prefetch int) int64 {
+func (s *sizeEstimate) safeWidth(q *queueInfo, prefetch int) int64 {
 	if s.heaviest == 0 {
 		return 1
 	}
@@ -51,9 +51,9 @@ func misfits(window, wanted, most int64) bool {
 	return 2*wanted <= window || wanted >= 2*window || (wanted == most && window < most)
 }
 
-// width returns the size of a window from the side that a course leaves.
+// width returns the size of a window from the side that a decision leaves.
 func (p *pair) width(s *situation) int64 {
-	return p.scales[s.from].width(s.queues[s.from], p.r.spec.Prefetch)
+	return p.sizeEstimates[s.from].width(s.queues[s.from], p.r.spec.Prefetch)
 }
 
 // stride is t.prefetch, unless the messages have turned out to be larger than expected.
@@ -64,7 +64,7 @@ func (t *transfer) fixed() bool { return t.began.anchors() && t.pin == nil }
 
 // wantedWindow returns the prefetch count for the first reading of a round.
 func (t *transfer) wantedWindow() int64 {
-	w := t.look().wear
+	w := t.look().limitUse
 	switch {
 	case t.fixed():
 		return min(t.prefetch, t.width(&t.began))
@@ -73,9 +73,9 @@ func (t *transfer) wantedWindow() int64 {
 	case t.coversReturned:
 		return t.stride()
 	case t.seeksSample():
-		return min(t.prefetch, t.sampleWindow(), t.scales[there].safeWidth(t.surveyedOrigin(), t.r.spec.Prefetch))
+		return min(t.prefetch, t.sampleWindow(), t.sizeEstimates[there].safeWidth(t.surveyedOrigin(), t.r.spec.Prefetch))
 	}
-	return min(t.prefetch, t.scales[t.from].safeWidth(t.surveyedOrigin(), t.r.spec.Prefetch))
+	return min(t.prefetch, t.sizeEstimates[t.from].safeWidth(t.surveyedOrigin(), t.r.spec.Prefetch))
 }
 
 // surveyedOrigin returns the source's queue with the latest statistics.

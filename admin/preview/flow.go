@@ -4,20 +4,22 @@ import (
 	"slices"
 )
 
-// toll is a number of discarded messages.
-type toll struct {
+// discardCount is a number of discarded messages.
+type discardCount struct {
 	n    uint64
 	upTo bool // n is an upper bound; never set for 0
 }
 
-func tollOf(n uint64, exact bool) toll { return toll{n, n > 0 && !exact} }
+func discardsOf(n uint64, exact bool) discardCount { return discardCount{n, n > 0 && !exact} }
 
-func (t toll) plus(u toll) toll { return toll{min(t.n+u.n, countless), t.upTo || u.upTo} }
+func (t discardCount) plus(u discardCount) discardCount {
+	return discardCount{min(t.n+u.n, countless), t.upTo || u.upTo}
+}
 
-// orLost bounds the toll of n messages of which each is either lost at once, or goes on to cost its
+// orLost bounds the discard count of n messages of which each is either lost at once, or goes on to cost its
 // part of t. A later message never costs less than an earlier one, because queues only fill up. So
 // no mixture is worse than the worse of the two extremes.
-func (t toll) orLost(n uint64) toll { return tollOf(max(t.n, n), false) }
+func (t discardCount) orLost(n uint64) discardCount { return discardsOf(max(t.n, n), false) }
 
 // letters are dead letters on their way.
 type letters struct {
@@ -62,7 +64,7 @@ func (f *flow) drain(s *source) {
 	}
 	if s.ends {
 		f.stake(s.backlog)
-		s.lost = s.lost.plus(tollOf(own.n+own.letters.n, s.deleted && s.own.n == 0 && !released))
+		s.lost = s.lost.plus(discardsOf(own.n+own.letters.n, s.deleted && s.own.n == 0 && !released))
 	}
 }
 
@@ -98,7 +100,7 @@ func leadsAway(r *reach, from string) bool {
 }
 
 // send routes what a queue gives up in one of some stages.
-func (f *flow) send(from *backlog, under []stage, l letters) (lost toll) {
+func (f *flow) send(from *backlog, under []stage, l letters) (lost discardCount) {
 	f.stake(from)
 	if f.work > maxWork || f.ctx.Err() != nil {
 		f.source.blame("its dead letters take too many ways to follow")
@@ -116,7 +118,7 @@ func (f *flow) send(from *backlog, under []stage, l letters) (lost toll) {
 	slices.Sort(targets)
 	targets = slices.DeleteFunc(slices.Compact(targets), func(name string) bool { return name == from.Name })
 	if len(targets) == 0 && mayMiss {
-		return tollOf(l.n, l.exact)
+		return discardsOf(l.n, l.exact)
 	}
 	// With several targets, a message that one of them loses may live on in another.
 	l.forked = l.forked || len(targets) > 1
@@ -178,12 +180,12 @@ func (f *flow) mayHaveDiedIn(b, holder *backlog) bool {
 }
 
 // arrive adds dead letters to b, and follows what that pushes out.
-func (f *flow) arrive(b *backlog, l letters) toll {
+func (f *flow) arrive(b *backlog, l letters) discardCount {
 	switch {
 	case b.draining && l.forked: // each lap of the circle may push out more
 		return f.flood(b)
 	case b.draining: // all queues of the circle are full
-		return tollOf(l.n, false)
+		return discardsOf(l.n, false)
 	}
 	used := b.content().figures.GetConsumers() > 0
 	fickle := true
@@ -204,13 +206,13 @@ func (f *flow) arrive(b *backlog, l letters) toll {
 	}
 	lost := f.overflow(b, l)
 	if fickle {
-		lost = lost.plus(tollOf(l.n, false))
+		lost = lost.plus(discardsOf(l.n, false))
 	}
 	return lost
 }
 
 // overflow follows what b gives up or refuses after the arrival of l.
-func (f *flow) overflow(b *backlog, l letters) (lost toll) {
+func (f *flow) overflow(b *backlog, l letters) (lost discardCount) {
 	x := b.shed()
 	if x.n == 0 {
 		return lost
@@ -226,7 +228,7 @@ func (f *flow) overflow(b *backlog, l letters) (lost toll) {
 	case refuses && passes:
 		lost = lost.orLost(x.n)
 	case refuses:
-		lost = tollOf(refused, x.exact)
+		lost = discardsOf(refused, x.exact)
 	}
 	switch {
 	case lost.n == 0:
@@ -245,7 +247,7 @@ func (f *flow) overflow(b *backlog, l letters) (lost toll) {
 }
 
 // flood gives up counting: all messages that dead letters of b can push out are at stake.
-func (f *flow) flood(b *backlog) toll {
+func (f *flow) flood(b *backlog) discardCount {
 	f.stake(b)
 	for _, r := range f.reaches(b.stages) {
 		if f.floods[r] {
@@ -259,5 +261,5 @@ func (f *flow) flood(b *backlog) toll {
 			}
 		}
 	}
-	return tollOf(countless, false)
+	return discardsOf(countless, false)
 }

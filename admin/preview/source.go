@@ -17,7 +17,7 @@ type source struct {
 	ends     bool // it may lose all without dead-lettering, as when it is deleted
 
 	// flow.drain sets the rest.
-	lost   toll
+	lost   discardCount
 	passes bool     // some of own may reach a queue
 	causes []string // of the losses of dead letters
 }

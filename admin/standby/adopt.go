@@ -16,12 +16,12 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// adopt is the primary's side of a courier's round.
+// adopt is the primary's side of a queueSender's round.
 func (s *Service) adopt(ctx context.Context, p *pair, r *request, a *reply) error {
 	if why := s.alarm(); why != "" {
 		return status.Error(codes.Unavailable, why)
 	}
-	l, parcels, sources := s.landingOf(r), map[uint64]*parcel{}, map[uint64]uint64{}
+	l, parcels, sources := s.resolverOf(r), map[uint64]*parcel{}, map[uint64]uint64{}
 	if err := l.declareRoutes(ctx); err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (s *Service) adopt(ctx context.Context, p *pair, r *request, a *reply) erro
 }
 
 // queue returns the ID of the queue for the messages of q, and declares it if need be.
-func (l *landing) queue(ctx context.Context, q meta.Queue) (uint64, error) {
+func (l *vhostResolver) queue(ctx context.Context, q meta.Queue) (uint64, error) {
 	v, err := l.vhost(ctx, q.VHost)
 	if err != nil {
 		return 0, err
@@ -83,7 +83,7 @@ func (s *Service) restore(ctx context.Context, r *request, a *reply) error {
 	if err != nil {
 		return err
 	}
-	l, before := s.landingOf(r), s.broker.State()
+	l, before := s.resolverOf(r), s.broker.State()
 	var missing []meta.Entity
 	stores := map[meta.Entity][]*meta.Queue{}
 	for _, lost := range lostDefinitions(theirs, r) {
@@ -187,7 +187,7 @@ func routesOf(s *meta.State, queues []*meta.Queue) map[meta.Entity]bool {
 
 // place returns a definition of the sender as it applies in this cluster, or nil if it does not. A vhost
 // with another name gets no rights and no rules.
-func (l *landing) place(ctx context.Context, entity meta.Entity) (meta.Entity, error) {
+func (l *vhostResolver) place(ctx context.Context, entity meta.Entity) (meta.Entity, error) {
 	name := vhostOf(entity)
 	if name == "" {
 		return entity, nil

@@ -116,8 +116,8 @@ func tenantsOf(s *meta.State, cluster string) map[string]tenant {
 
 var errTenantGone = errors.New("its vhost has been deleted")
 
-// landing finds the primary's vhosts for the tenants of a request.
-type landing struct {
+// vhostResolver finds the primary's vhosts for the tenants of a request.
+type vhostResolver struct {
 	s       *Service
 	r       *request
 	origins map[meta.VHostIdentity]origin
@@ -125,8 +125,8 @@ type landing struct {
 	found   map[string]meta.VHostIdentity
 }
 
-func (s *Service) landingOf(r *request) *landing {
-	l := &landing{s: s, r: r, origins: originsOf(s.broker.State(), r.From.Cluster), found: map[string]meta.VHostIdentity{}}
+func (s *Service) resolverOf(r *request) *vhostResolver {
+	l := &vhostResolver{s: s, r: r, origins: originsOf(s.broker.State(), r.From.Cluster), found: map[string]meta.VHostIdentity{}}
 	l.byName = !r.WentBack && !slices.ContainsFunc(slices.Collect(maps.Values(l.origins)), func(o origin) bool { return !o.Adopted })
 	for _, t := range r.Tenants {
 		l.byName = l.byName && t.Twin.Name == ""
@@ -135,7 +135,7 @@ func (s *Service) landingOf(r *request) *landing {
 }
 
 // vhost returns the place for the contents of the sender's vhost. Errors include errTenantGone.
-func (l *landing) vhost(ctx context.Context, name string) (v meta.VHostIdentity, err error) {
+func (l *vhostResolver) vhost(ctx context.Context, name string) (v meta.VHostIdentity, err error) {
 	if v, ok := l.found[name]; ok {
 		return v, nil
 	}
@@ -160,7 +160,7 @@ func (l *landing) vhost(ctx context.Context, name string) (v meta.VHostIdentity,
 }
 
 // tenant returns the sender's. An earlier release sends none, and is taken to have the copied one.
-func (l *landing) tenant(name string) tenant {
+func (l *vhostResolver) tenant(name string) tenant {
 	t, sent := l.r.Tenants[name]
 	if !sent {
 		t.VHost.Name = name
@@ -174,7 +174,7 @@ func (l *landing) tenant(name string) tenant {
 }
 
 // create makes a vhost in which nobody has permissions, under another name if that of t is taken.
-func (l *landing) create(ctx context.Context, t tenant) (meta.VHostIdentity, error) {
+func (l *vhostResolver) create(ctx context.Context, t tenant) (meta.VHostIdentity, error) {
 	b := l.s.broker
 	v := meta.VHost{Name: t.VHost.Name}
 	if l.r.WentBack {
@@ -196,7 +196,7 @@ func (l *landing) create(ctx context.Context, t tenant) (meta.VHostIdentity, err
 }
 
 // detours describes the vhosts whose contents have gone to another name.
-func (l *landing) detours() (list []string) {
+func (l *vhostResolver) detours() (list []string) {
 	for name, v := range l.found {
 		if v.Name != name {
 			list = append(list, fmt.Sprintf("%s is another one at the primary: its messages are in %s",

@@ -62,7 +62,7 @@ type progress struct {
 	Held    []byte `json:",omitempty"`
 	// Filled has the queues whose messages a rescue has handed over, and whether it has declared them.
 	Filled map[uint64]bool `json:",omitempty"`
-	// Unanswered counts the rounds of a courier that may have arrived without its knowledge.
+	// Unanswered counts the rounds of a queueSender that may have arrived without its knowledge.
 	Unanswered int `json:",omitempty"`
 	// Omitted is what the switchover has left out that made this cluster the primary.
 	Omitted []omission `json:",omitempty"`

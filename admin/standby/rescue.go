@@ -70,7 +70,7 @@ func (s *Service) Rescue(ctx context.Context) (*adminv1.RescueMessagesResponse, 
 	if err != nil {
 		return nil, err
 	}
-	c := s.newCourier(p, func(ctx context.Context, r *request) (*reply, error) {
+	c := s.newQueueSender(p, func(ctx context.Context, r *request) (*reply, error) {
 		return other.ask(context.WithoutCancel(ctx), r) // or a repetition would send the round again
 	})
 	var report check.Report
@@ -117,7 +117,7 @@ func askLacks(ctx context.Context, other *partner) (*reply, error) {
 
 // rescue sends all that the successor did not have at its promotion, and has not got since. lacks is
 // its answer to opLacks.
-func (s *Service) rescue(ctx context.Context, p *pair, c *courier, lacks *reply, report *check.Report) error {
+func (s *Service) rescue(ctx context.Context, p *pair, c *queueSender, lacks *reply, report *check.Report) error {
 	theirs, err := lacks.Round.Delta.Apply(nil)
 	if err != nil {
 		return err

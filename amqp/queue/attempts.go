@@ -128,7 +128,7 @@ func (q *Queue) countFree(b *memBlock, lo, hi uint32, how Outcome) {
 		a := b.failures[i].next(false)
 		a.lost = a.lost && how == Abandon
 		b.setAttempts(i, a)
-		q.chooseRear(b, i, a, how)
+		q.placeAtBack(b, i, a, how)
 	}
 	q.log.markDirty(b)
 }
@@ -144,8 +144,8 @@ const (
 
 	lostWord       = 3 << (attemptBits + retryIndexBits) // attempts.lost
 	freeWord       = 4 << (attemptBits + retryIndexBits) // attempts.free
-	turnWord       = 5 << (attemptBits + retryIndexBits) // rearPlace.turn
-	behindWord     = 6 << (attemptBits + retryIndexBits) // rearPlace.behind, from the record's offset
+	turnWord       = 5 << (attemptBits + retryIndexBits) // backPlace.turn
+	behindWord     = 6 << (attemptBits + retryIndexBits) // backPlace.behind, from the record's offset
 	correctionWord = 7 << (attemptBits + retryIndexBits) // attempts.correction
 )
 
@@ -195,8 +195,8 @@ func (b *memBlock) restoreAttempt(w uint64) {
 	case correctionWord:
 		b.setAttempts(i, attempts{a.failed, a.free, int32(w), a.lost})
 	case turnWord:
-		b.setPlace(i, rearPlace{value, p.behind})
+		b.setPlace(i, backPlace{value, p.behind})
 	case behindWord:
-		b.setPlace(i, rearPlace{p.turn, b.base + uint64(i) + value})
+		b.setPlace(i, backPlace{p.turn, b.base + uint64(i) + value})
 	}
 }

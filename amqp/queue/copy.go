@@ -73,7 +73,7 @@ func (l *subqueue) rewind() {
 		l.committed = min(l.committed, end)
 	}
 	l.curOff, l.seen, l.cur = min(l.curOff, end), min(l.seen, end), nil
-	l.mergeRear()
+	l.mergeBack()
 	l.requeued = subtract(l.requeued, []Range{{end, l.all().Last}}) // sorted, and so a heap
 }
 
@@ -228,7 +228,7 @@ func (c *StandbyCopy) applyStates(u *Update) {
 func (u *Update) applyPlaces(b *memBlock, lo, hi uint32) {
 	for i := lo; i <= hi && len(u.Places)+len(b.places) > 0; i++ {
 		if p, ok := u.Places[b.base+uint64(i)]; ok && b.attemptsOf(i).total() > 0 {
-			b.setPlace(i, rearPlace{turn: p[0], behind: p[1]})
+			b.setPlace(i, backPlace{turn: p[0], behind: p[1]})
 		} else {
 			b.clearPlace(i)
 		}

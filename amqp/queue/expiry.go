@@ -243,7 +243,7 @@ func (ex *expiry) expireIn(b *memBlock, limit int64) {
 	}
 	if l.ready == 0 && !q.backlog.claimed && q.retries.count == 0 { // see memBlock.reclaimed
 		l.requeued = nil
-		l.rear.clear()
+		l.backList.clear()
 	}
 	q.deadLetters.expired(b, runs)
 	l.skipGone()

@@ -46,7 +46,7 @@ type Update struct {
 	Blocks []SavedBlock // without gone messages
 	States []SavedRun   // of the messages that have a past; later entries count
 	Notes  map[uint64][]byte
-	Places map[uint64][2]uint64 // the rearPlace of those among States that were requeued to the back
+	Places map[uint64][2]uint64 // the backPlace of those among States that were requeued to the back
 	Gone   []Range
 	End    uint64 // no engine of the source gives a lower serial number again
 	// Keys are for Restorer.AddKeys. The queue remembers at most Window keys.

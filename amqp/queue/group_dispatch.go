@@ -29,7 +29,7 @@ const maxSteps = 8 << 10
 
 // dispatch is Queue.dispatch for a queue with groups. It finds a message before it reserves room,
 // because ready messages can stay blocked for any number of rounds.
-func (gs *groups) dispatch(f *feeder) {
+func (gs *groups) dispatch(f *dispatchState) {
 	q, ring := gs.q, &gs.q.consumers.ready
 	if gs.warm.awaited = false; !gs.catchUp() {
 		return

@@ -21,7 +21,7 @@ func (q *Queue) checkInvariants() {
 	for _, l := range q.backlog.subqueues {
 		l.check(&sums)
 		ready += l.ready
-		size += 1 + l.idx.len() + len(l.requeued) + len(l.rear.entries)
+		size += 1 + l.idx.len() + len(l.requeued) + len(l.backList.entries)
 	}
 	if gs := q.groups; gs != nil {
 		gs.check()
@@ -114,7 +114,7 @@ func (b *memBlock) check(sums *blockSums) {
 	}
 	sums.live += int(b.live())
 	sums.deadLetters += b.deadLetteringN
-	sums.resident += int64(b.inMemory() + rearCost*len(b.places))
+	sums.resident += int64(b.inMemory() + backCost*len(b.places))
 }
 
 func (gs *groups) check() {

@@ -52,7 +52,7 @@ type memBlock struct {
 	failures map[uint32]attempts
 	// places holds the records that were requeued to the back, until their turn comes. Each is also
 	// in failures.
-	places map[uint32]rearPlace
+	places map[uint32]backPlace
 	// annotations is nil unless consumers of AMQP 1.0 have annotated records.
 	annotations map[uint32]annotations
 

@@ -14,7 +14,7 @@ import (
 type pager struct {
 	q        *Queue
 	mem      *Memory
-	resident int64       // bytes of the blocks in memory, plus rearCost for each place and groups.charged
+	resident int64       // bytes of the blocks in memory, plus backCost for each place and groups.charged
 	held     []waiter    // budgets of publishers, withheld while memory is short
 	spilling int         // spills in flight
 	pinned   bool        // enforce is dropping messages; disables pageOut
@@ -118,7 +118,7 @@ func (l *subqueue) near(b *memBlock) bool {
 	if b == l.cur && l.curOff < b.end() || l.q.groups != nil && l.q.groups.near(b) {
 		return true
 	}
-	if b.size < aheadBytes/2 && l.rear.needsSoon(b) {
+	if b.size < aheadBytes/2 && l.backList.needsSoon(b) {
 		return true
 	}
 	if b.end() <= l.curOff {
@@ -295,7 +295,7 @@ func (l *subqueue) lose(b *memBlock, lo, hi uint32) {
 		from := uint32(max(first, l.curOff) - b.base)
 		l.count(b.unready(from, hi) - int(hi-from+1))
 	}
-	l.mergeRear()
+	l.mergeBack()
 	var keep rangeHeap
 	for !l.requeued.empty() {
 		r := l.requeued.pop()

@@ -101,10 +101,10 @@ func (bl *backlog) takeTurn(c *Consumer, n int) (got int, more bool) {
 		l, n = normal, 1
 	}
 	var turns int
-	if l.rearDue() {
-		turns = l.advanceRear(n)
+	if l.backDue() {
+		turns = l.advanceBack(n)
 	} else {
-		got = l.takeFresh(c, l.cur, l.beforeRear(l.cur, n))
+		got = l.takeFresh(c, l.cur, l.beforeBack(l.cur, n))
 		turns = got
 	}
 	bl.cycle = uint8((int(bl.cycle) + turns) % (highTurns + 1))
@@ -113,12 +113,12 @@ func (bl *backlog) takeTurn(c *Consumer, n int) (got int, more bool) {
 
 // hasNext reports whether l can serve a fresh message or one from the back. It stalls the queue if
 // the next fresh message must be loaded.
-func (l *subqueue) hasNext() bool { return l.ready > 0 && (l.current() != nil || l.rearDue()) }
+func (l *subqueue) hasNext() bool { return l.ready > 0 && (l.current() != nil || l.backDue()) }
 
 // olderThan reports whether the next message of l arrived in an earlier millisecond than that of
 // other. hasNext must be true of both. Messages from the back are not compared: they keep their
 // arrival time, so one that always fails would starve the other subqueue.
 func (l *subqueue) olderThan(other *subqueue) bool {
-	return !l.rearDue() && !other.rearDue() &&
+	return !l.backDue() && !other.backDue() &&
 		block.ArrivedOf(l.cur.buf[l.curPos:]) < block.ArrivedOf(other.cur.buf[other.curPos:])
 }

@@ -251,7 +251,7 @@ func (q *Queue) committed(s *segment) {
 // deliverable reports whether a committed message may be ready.
 func (bl *backlog) deliverable() bool {
 	for _, l := range bl.subqueues {
-		if l.ready > 0 && (!l.requeued.empty() || l.curOff < min(l.next, l.committed) || l.rearDue()) {
+		if l.ready > 0 && (!l.requeued.empty() || l.curOff < min(l.next, l.committed) || l.backDue()) {
 			return true
 		}
 	}

@@ -182,7 +182,7 @@ func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhauste
 		case retried:
 			q.retries.add(b, newRetryTime(now+q.set.retryDelay(a), i))
 		default:
-			q.chooseRear(b, i, a, how)
+			q.placeAtBack(b, i, a, how)
 			b.subqueue.pushRequeued(b, i, i)
 		}
 	}
@@ -296,7 +296,7 @@ func (q *Queue) release(b *memBlock) {
 	}
 	q.log.dropSpill(b)
 	q.pager.countLarge(b, -1)
-	q.pager.account(-int64(b.inMemory() + rearCost*len(b.places)))
+	q.pager.account(-int64(b.inMemory() + backCost*len(b.places)))
 	b.forget()
 	b.segs, b.open, b.spill, b.acked, b.redelivered, b.failures = nil, nil, nil, nil, nil, nil
 	b.back, b.reclaimed, b.deadLettering, b.owed, b.taken, b.timed = nil, nil, nil, nil, nil, nil

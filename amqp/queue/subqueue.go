@@ -28,7 +28,7 @@ type backlog struct {
 // subqueue 0. An offset has the number of the subqueue above subqueueShift and a serial number
 // below.
 //
-// The ready ranges are [curOff, next), requeued and rear. A message in them is ready unless it is
+// The ready ranges are [curOff, next), requeued and backList. A message in them is ready unless it is
 // gone or in memBlock.reclaimed.
 type subqueue struct {
 	q       *Queue
@@ -44,7 +44,7 @@ type subqueue struct {
 	cur      *memBlock
 	curPos   int
 	requeued rangeHeap // delivered before, ready again; all below curOff
-	rear     rear      // the same, but requeued to the back
+	backList backList  // the same, but requeued to the back
 	// no client has seen this engine deliver this offset or a later one; at most curOff
 	seen uint64
 	// committed is the end of the committed messages, and nothing from there on is delivered. It is
@@ -222,7 +222,7 @@ func (l *subqueue) eachLive(r Range, fn func(b *memBlock, lo, hi uint32)) {
 // purge removes all ready messages.
 func (l *subqueue) purge(mode purgeMode) {
 	purgeIn := func(b *memBlock, lo, hi uint32) { l.purgeIn(b, lo, hi, mode) }
-	l.mergeRear()
+	l.mergeBack()
 	for !l.requeued.empty() {
 		l.eachBlock(l.requeued.pop(), purgeIn)
 	}

@@ -77,7 +77,7 @@ type Engine struct {
 	sessions   map[uint64]*session
 	relay      relay
 	parking    parking
-	adopted    map[parcelID]bool // what was handed back in this epoch
+	adopted    map[batchPartID]bool // what was handed back in this epoch
 	tombstones tombstones
 	wills      wills
 	feed       *Feed // nil unless a standby follows
@@ -97,7 +97,7 @@ func New(o Options) *Engine {
 	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID},
 		intake: intake{budget: o.Budget}, sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
 	e.opts.States, e.relay.lines = nil, map[uint64]*line{}
-	e.parking.batches, e.adopted = map[uint64]parked{}, map[parcelID]bool{}
+	e.parking.batches, e.adopted = map[uint64]parked{}, map[batchPartID]bool{}
 	e.tombstones.index, e.tombstones.latest = map[grave]*list.Element{}, map[string]*tombstone{}
 	e.wills = wills{byClient: map[uint64][]*will{}, byRun: map[meta.Owner]map[*will]struct{}{}, succeeded: map[*will]struct{}{}}
 	e.ctx, e.stop = context.WithCancel(context.Background())
@@ -211,8 +211,8 @@ func (e *Engine) describe() Stats {
 	s := e.stats
 	s.Accepted, s.Relayed = e.relay.last, e.relay.last
 	for id, l := range e.relay.lines {
-		s.Relayed = min(s.Relayed, l.parcels[0].first-1)
-		if at := block.ArrivedOf(l.parcels[0].records[0]); s.WaitingSince == 0 || at < s.WaitingSince {
+		s.Relayed = min(s.Relayed, l.batchParts[0].first-1)
+		if at := block.ArrivedOf(l.batchParts[0].records[0]); s.WaitingSince == 0 || at < s.WaitingSince {
 			s.WaitingSince, s.WaitingFor = at, id
 		}
 	}

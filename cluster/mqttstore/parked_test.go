@@ -49,7 +49,7 @@ func (e *Engine) waitingFor(ids ...uint64) string {
 	bodies := make([]string, len(ids))
 	for i, id := range ids {
 		if l := e.relay.lines[id]; l != nil {
-			for _, p := range l.parcels {
+			for _, p := range l.batchParts {
 				p.all(func(_ int, r *block.Record) bool {
 					bodies[i] += string(r.Body)
 					return true

@@ -30,7 +30,7 @@ type relay struct {
 	last    uint64 // the highest number of a message
 	counter place  // of last
 	bytes   int
-	lines   map[uint64]*line // by target; each has a parcel and a goroutine
+	lines   map[uint64]*line // by target; each has a batch part and a goroutine
 }
 
 // batch is the messages of one Write.
@@ -54,13 +54,13 @@ func (b *batch) Done(_ *block.Op, err error) {
 	}
 }
 
-// parcel is the part of a batch for one target.
-type parcel struct {
+// batchPart is the part of a batch for one target.
+type batchPart struct {
 	*batch
 	records [][]byte
 }
 
-func (p parcel) all(yield func(int, *block.Record) bool) {
+func (p batchPart) all(yield func(int, *block.Record) bool) {
 	var r block.Record
 	for i, record := range p.records {
 		if _, err := block.Parse(record, nil, &r); err != nil {
@@ -73,9 +73,9 @@ func (p parcel) all(yield func(int, *block.Record) bool) {
 
 // line is what waits for one target, oldest first.
 type line struct {
-	parcels []parcel
-	bytes   int  // of their batches
-	stuck   bool // the target is full or unreachable
+	batchParts []batchPart
+	bytes      int  // of their batches
+	stuck      bool // the target is full or unreachable
 }
 
 // hasRoom reports whether messages may be accepted. A few always may when none waits, so that other
@@ -119,11 +119,11 @@ func (e *Engine) enqueue(p place, f fields) *batch {
 		record := f.bytes()
 		for range f.number() {
 			l := e.lineTo(f.number())
-			if n := len(l.parcels); n == 0 || l.parcels[n-1].batch != b {
-				l.parcels, l.bytes = append(l.parcels, parcel{batch: b}), l.bytes+b.size
+			if n := len(l.batchParts); n == 0 || l.batchParts[n-1].batch != b {
+				l.batchParts, l.bytes = append(l.batchParts, batchPart{batch: b}), l.bytes+b.size
 				b.targets++
 			}
-			last := &l.parcels[len(l.parcels)-1]
+			last := &l.batchParts[len(l.batchParts)-1]
 			last.records = append(last.records, record)
 		}
 	}
@@ -146,15 +146,15 @@ func (e *Engine) lineTo(target uint64) *line {
 	return l
 }
 
-// advance removes the first done parcels of a line and returns the next ones to send.
-func (e *Engine) advance(target uint64, done int) []parcel {
+// advance removes the first done batch parts of a line and returns the next ones to send.
+func (e *Engine) advance(target uint64, done int) []batchPart {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.ctx.Err() != nil {
 		return nil
 	}
 	l := e.relay.lines[target]
-	for _, p := range l.parcels[:done] {
+	for _, p := range l.batchParts[:done] {
 		l.bytes -= p.size
 		if p.targets--; p.targets == 0 {
 			e.values.remove(p.parts())
@@ -162,20 +162,20 @@ func (e *Engine) advance(target uint64, done int) []parcel {
 			e.stats.Waiting -= p.count
 		}
 	}
-	clear(l.parcels[:done])
-	if l.parcels, l.stuck = l.parcels[done:], false; len(l.parcels) == 0 {
+	clear(l.batchParts[:done])
+	if l.batchParts, l.stuck = l.batchParts[done:], false; len(l.batchParts) == 0 {
 		delete(e.relay.lines, target)
 	}
 	n := 0
-	for size := 0; n < len(l.parcels) && size < roundLen; n++ {
-		size += l.parcels[n].size
+	for size := 0; n < len(l.batchParts) && size < roundLen; n++ {
+		size += l.batchParts[n].size
 	}
-	return l.parcels[:n]
+	return l.batchParts[:n]
 }
 
-// deliver sends parcels until their target has at least the first, or is deleted. It returns how
+// deliver sends batch parts until their target has at least the first, or is deleted. It returns how
 // many are done, which means nothing if the engine has stopped. For patience, see firstTries.
-func (e *Engine) deliver(target uint64, round []parcel, patience *int) (done int) {
+func (e *Engine) deliver(target uint64, round []batchPart, patience *int) (done int) {
 	if !tasks.Await(round[len(round)-1].committed, e.ctx.Done()) {
 		return 0
 	}
@@ -200,7 +200,7 @@ func (e *Engine) deliver(target uint64, round []parcel, patience *int) (done int
 			if done > 0 {
 				return done
 			}
-			if !o.unstored { // one parcel is enough to find out when there is room
+			if !o.unstored { // one batch part is enough to find out when there is room
 				round = round[:1]
 			}
 			if o.open > reached {
@@ -230,8 +230,8 @@ type outcome struct {
 	unstored, lost bool
 }
 
-// send publishes parcels once and waits for the answers.
-func (e *Engine) send(to *routing.Queue, round []parcel) outcome {
+// send publishes batch parts once and waits for the answers.
+func (e *Engine) send(to *routing.Queue, round []batchPart) outcome {
 	// A queue on a full disk answers only when it has room again.
 	defer time.AfterFunc(time.Second, func() { e.markStuck(to.Def.ID) }).Stop()
 	list := e.publications(to, round)
@@ -270,9 +270,9 @@ func (e *Engine) send(to *routing.Queue, round []parcel) outcome {
 	return o
 }
 
-// publications numbers the blocks of parcels. Each names the gap before it, so that the target
+// publications numbers the blocks of batch parts. Each names the gap before it, so that the target
 // refuses one that would overtake a lost one.
-func (e *Engine) publications(to *routing.Queue, round []parcel) (list []*queue.Publication) {
+func (e *Engine) publications(to *routing.Queue, round []batchPart) (list []*queue.Publication) {
 	next := round[0].first
 	for _, p := range round {
 		var out republish.Outgoing
@@ -290,9 +290,9 @@ func (e *Engine) publications(to *routing.Queue, round []parcel) (list []*queue.
 	return list
 }
 
-// resend accepts the parcels again under new numbers, for a queue that has them only in memory. The
+// resend accepts the batch parts again under new numbers, for a queue that has them only in memory. The
 // queue may then deliver them twice, but does not lose them with its node.
-func (e *Engine) resend(to *routing.Queue, round []parcel) {
+func (e *Engine) resend(to *routing.Queue, round []batchPart) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.ctx.Err() != nil {

@@ -10,9 +10,9 @@ import (
 // tapped is the target that stands for all clean sessions. Their routing.Queue has this ID.
 const tapped = 0
 
-// sendTapped passes parcels to the nodes whose clean sessions subscribe to them now. Those refuse
+// sendTapped passes batch parts to the nodes whose clean sessions subscribe to them now. Those refuse
 // nothing, and recognize repetitions by their stamps.
-func (e *Engine) sendTapped(round []parcel) {
+func (e *Engine) sendTapped(round []batchPart) {
 	v := e.opts.Routes()
 	var out republish.Outgoing
 	for _, p := range round {

@@ -42,7 +42,7 @@ func (e *Engine) backlogs() (all map[uint64]*backlog, unsure bool) {
 			continue
 		}
 		name := xxhash.Sum64String(q.Name)
-		for _, p := range l.parcels {
+		for _, p := range l.batchParts {
 			b := found[p.batch]
 			if b == nil {
 				b = &backlog{batch: p.batch, digest: p.sum()}
@@ -172,8 +172,8 @@ func (f *Feed) ReadWaiting(told *meta.State, last uint64, admit func(bytes int) 
 	return list, unsure
 }
 
-// parcelID names the part of a batch for one queue.
-type parcelID struct{ sum, queue uint64 }
+// batchPartID names the part of a batch for one queue.
+type batchPartID struct{ sum, queue uint64 }
 
 // adoptWaiting accepts the batches that a standby hands back, once for each queue. A batch that this
 // store still has reaches its queues anyway, except those that were lost and declared again.
@@ -187,12 +187,12 @@ func (e *Engine) adoptWaiting(list []Waiting) {
 		queues, value := splitWaiting(w.Data)
 		sum := xxhash.Sum64(value)
 		maps.DeleteFunc(queues, func(id uint64, _ string) bool {
-			return e.adopted[parcelID{sum, id}] || (own[sum] && !e.opts.Deleted(id))
+			return e.adopted[batchPartID{sum, id}] || (own[sum] && !e.opts.Deleted(id))
 		})
 		if messages := e.decode(queues, value); len(messages) > 0 {
 			e.opts.Log.Submit(e.accept(messages))
 			for id := range queues {
-				e.adopted[parcelID{sum, id}] = true
+				e.adopted[batchPartID{sum, id}] = true
 			}
 		}
 	}

@@ -213,7 +213,7 @@ func (n *Network) newHandshake(c net.Conn) (*handshake, error) {
 		others:   n.secrets[1:],
 		run:      n.run,
 		standing: n.processes.ownStanding(),
-		screen:   &screening{n, c.RemoteAddr()},
+		screen:   &duplicateCheck{n, c.RemoteAddr()},
 	}
 	if err := p.id.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOption, err)

@@ -16,13 +16,13 @@ type handshake struct {
 	id       Identity
 	versions versions
 	secret   secret
-	others   []secret      // also accepted from a dialer; a match replaces secret
-	binding  []byte        // identifies the TLS session; nil without TLS
-	run      [runSize]byte // of this process
-	standing standing      // likewise
-	screen   *screening    // may be nil
-	wantName string        // dialer: the name of the wanted node; see invitation.go
-	theirs   *hello        // nil until it has arrived
+	others   []secret        // also accepted from a dialer; a match replaces secret
+	binding  []byte          // identifies the TLS session; nil without TLS
+	run      [runSize]byte   // of this process
+	standing standing        // likewise
+	screen   *duplicateCheck // may be nil
+	wantName string          // dialer: the name of the wanted node; see invitation.go
+	theirs   *hello          // nil until it has arrived
 }
 
 // secret is a cluster.secret.

@@ -45,19 +45,19 @@ type Options struct {
 	Leads func() bool
 	// HasRoom reports whether a vhost is within its share of the memory.
 	HasRoom func(vhost string) bool
-	// TrayBytes returns the memory for unroutable messages that are not stored yet.
-	TrayBytes func() int64
+	// UnroutableBytes returns the memory for unroutable messages that are not stored yet.
+	UnroutableBytes func() int64
 	// Budget counts that memory. It may be nil.
 	Budget *budget.Budget
 }
 
 // Bins is a node's access to all bins.
 type Bins struct {
-	opts  Options
-	store *records.Store
-	turns slots.Pool // the batches in memory, by vhost
-	lines lines
-	trays trays
+	opts              Options
+	store             *records.Store
+	turns             slots.Pool // the batches in memory, by vhost
+	lines             lines
+	unroutableBuffers unroutableBuffers
 
 	collecting sync.Map    // each *collection that runs
 	copying    sync.Map    // each *streamCollection that runs
@@ -79,7 +79,7 @@ const maxBatches = 8
 // New returns Bins. It creates and starts nothing.
 func New(store *records.Store, o Options) *Bins {
 	return &Bins{opts: o, store: store, turns: slots.Pool{Size: slots.SizeFor(maxBatches)},
-		trays: trays{tally: o.Budget.OpenTally(budget.Unroutable)}}
+		unroutableBuffers: unroutableBuffers{tally: o.Budget.OpenTally(budget.Unroutable)}}
 }
 
 // Totals returns how many messages this node has stored, has restored, and has had to give up early.

@@ -198,7 +198,7 @@ func (b *Bins) clearShelf(ctx context.Context, n Name, id uint64, emptied time.T
 
 // Waiting returns what has left the matching queues of this node up to t, and is not in a bin yet.
 func (b *Bins) Waiting(match func(Name) bool, t time.Time) (list []Entry) {
-	list = b.trays.waiting(match, t)
+	list = b.unroutableBuffers.waiting(match, t)
 	for key := range b.copying.Range {
 		c := key.(*streamCollection)
 		if n := c.left.Load(); n > 0 && match(c.name) && !c.began.After(t) {

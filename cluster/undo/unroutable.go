@@ -19,47 +19,47 @@ import (
 )
 
 // An unroutable message has no queue that could hold it, and its publisher must not wait. So the node
-// that has received it holds it in memory, in the tray of its exchange, until the bin has it.
+// that has received it holds it in memory, in the buffer of its exchange, until the bin has it.
 
 const (
-	// trayCost is about what a tray and its goroutine take beside the messages, in bytes.
-	trayCost = 16 << 10
+	// bufferCost is about what a buffer and its goroutine take beside the messages, in bytes.
+	bufferCost = 16 << 10
 
-	// strayPause lets messages grow to a batch. A flood must not fill its tray meanwhile.
-	strayPause = 25 * time.Millisecond
+	// batchPause lets messages grow to a batch. A flood must not fill its buffer meanwhile.
+	batchPause = 25 * time.Millisecond
 
 	tooFast = "they came faster than they could be stored"
 )
 
 var errNoVHost = errors.New("the vhost was deleted")
 
-// trays holds the unroutable messages of a node.
-type trays struct {
+// unroutableBuffers holds the unroutable messages of a node.
+type unroutableBuffers struct {
 	tally *budget.Tally // of bytes
 
-	mu      sync.Mutex // guards the rest, and all that changes in a tray
-	byName  map[trayName]*tray
+	mu      sync.Mutex // guards the rest, and all that changes in a buffer
+	byName  map[bufferName]*unroutableBuffer
 	bytes   int64
 	byVHost map[meta.VHostIdentity]int64
 }
 
-type trayName struct {
+type bufferName struct {
 	vhost    meta.VHostIdentity
 	exchange string
 }
 
-// tray exists while it has messages. One goroutine stores them, so they stay in order.
-type tray struct {
-	trayName
+// unroutableBuffer exists while it has messages. One goroutine stores them, so they stay in order.
+type unroutableBuffer struct {
+	bufferName
 	name    Name
 	age     time.Duration
 	bytes   int64
-	batches []*strayBatch // oldest first
-	refused int           // messages that found no room, and are in no Gap yet
+	batches []*unroutableBatch // oldest first
+	refused int                // messages that found no room, and are in no Gap yet
 }
 
-// strayBatch is stored as a whole.
-type strayBatch struct {
+// unroutableBatch is stored as a whole.
+type unroutableBatch struct {
 	blocks   []block.Block
 	messages int
 	bytes    int64
@@ -75,7 +75,7 @@ func UnroutableOf(vhost meta.VHostIdentity, exchange string) Name {
 // KeepUnroutable keeps a copy of r for age, or records a Gap. It does not block.
 func (b *Bins) KeepUnroutable(vhost meta.VHostIdentity, exchange string, age time.Duration, r block.Record) {
 	r.Flags = block.Persistent
-	t, opened := b.trays.add(trayName{vhost, exchange}, age, &r, b.opts.TrayBytes())
+	t, opened := b.unroutableBuffers.add(bufferName{vhost, exchange}, age, &r, b.opts.UnroutableBytes())
 	if t == nil {
 		b.miss(UnroutableOf(vhost, exchange), 1, tooFast)
 	} else if opened {
@@ -83,8 +83,8 @@ func (b *Bins) KeepUnroutable(vhost meta.VHostIdentity, exchange string, age tim
 	}
 }
 
-// add returns nil if there is no room even for the tray.
-func (all *trays) add(name trayName, age time.Duration, r *block.Record, limit int64) (t *tray, opened bool) {
+// add returns nil if there is no room even for the buffer.
+func (all *unroutableBuffers) add(name bufferName, age time.Duration, r *block.Record, limit int64) (t *unroutableBuffer, opened bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	// What a vhost and an exchange hold counts against them once more each. So a flood always leaves
@@ -105,17 +105,17 @@ func (all *trays) add(name trayName, age time.Duration, r *block.Record, limit i
 	return t, opened
 }
 
-func (all *trays) open(name trayName) *tray {
+func (all *unroutableBuffers) open(name bufferName) *unroutableBuffer {
 	if all.byName == nil {
-		all.byName, all.byVHost = map[trayName]*tray{}, map[meta.VHostIdentity]int64{}
+		all.byName, all.byVHost = map[bufferName]*unroutableBuffer{}, map[meta.VHostIdentity]int64{}
 	}
-	t := &tray{trayName: name, name: UnroutableOf(name.vhost, name.exchange)}
+	t := &unroutableBuffer{bufferName: name, name: UnroutableOf(name.vhost, name.exchange)}
 	all.byName[name] = t
-	all.charge(t, trayCost)
+	all.charge(t, bufferCost)
 	return t
 }
 
-func (all *trays) charge(t *tray, bytes int64) {
+func (all *unroutableBuffers) charge(t *unroutableBuffer, bytes int64) {
 	t.bytes += bytes
 	all.bytes += bytes
 	all.tally.Set(all.bytes)
@@ -126,9 +126,9 @@ func (all *trays) charge(t *tray, bytes int64) {
 }
 
 // append copies r, and returns its size.
-func (t *tray) append(r *block.Record) int64 {
+func (t *unroutableBuffer) append(r *block.Record) int64 {
 	if n := len(t.batches); n == 0 || t.batches[n-1].run != 0 || t.batches[n-1].bytes >= batchBytes {
-		t.batches = append(t.batches, &strayBatch{began: time.Now()})
+		t.batches = append(t.batches, &unroutableBatch{began: time.Now()})
 	}
 	batch := t.batches[len(t.batches)-1]
 	if n := len(batch.blocks); n == 0 || !batch.blocks[n-1].Fits(r) {
@@ -144,7 +144,7 @@ func (t *tray) append(r *block.Record) int64 {
 }
 
 // seal closes the oldest batch of t, and returns it with the age to keep it for.
-func (all *trays) seal(t *tray) (_ *strayBatch, age time.Duration) {
+func (all *unroutableBuffers) seal(t *unroutableBuffer) (_ *unroutableBatch, age time.Duration) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t.batches[0].run = rand.Uint64() | 1 // see queue.OnlyRun
@@ -152,27 +152,27 @@ func (all *trays) seal(t *tray) (_ *strayBatch, age time.Duration) {
 }
 
 // release forgets the oldest batch of t, and t itself if no batches are left.
-func (all *trays) release(t *tray) (left int) {
+func (all *unroutableBuffers) release(t *unroutableBuffer) (left int) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.charge(t, -t.batches[0].bytes)
 	t.batches = slices.Delete(t.batches, 0, 1)
 	if len(t.batches) == 0 {
-		all.charge(t, -trayCost)
-		delete(all.byName, t.trayName)
+		all.charge(t, -bufferCost)
+		delete(all.byName, t.bufferName)
 	}
 	return len(t.batches)
 }
 
-func (all *trays) takeRefused(t *tray) (n int) {
+func (all *unroutableBuffers) takeRefused(t *unroutableBuffer) (n int) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	n, t.refused = t.refused, 0
 	return n
 }
 
-// waiting is Bins.Waiting for the trays.
-func (all *trays) waiting(match func(Name) bool, until time.Time) (list []Entry) {
+// waiting is Bins.Waiting for the buffers.
+func (all *unroutableBuffers) waiting(match func(Name) bool, until time.Time) (list []Entry) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, t := range all.byName {
@@ -190,12 +190,12 @@ func (all *trays) waiting(match func(Name) bool, until time.Time) (list []Entry)
 }
 
 // empty stores the batches of t until none is left.
-func (b *Bins) empty(t *tray) {
-	for left := 1; left > 0; left = b.trays.release(t) {
+func (b *Bins) empty(t *unroutableBuffer) {
+	for left := 1; left > 0; left = b.unroutableBuffers.release(t) {
 		if left == 1 {
-			tasks.Sleep(b.opts.Tasks.Staying(), strayPause)
+			tasks.Sleep(b.opts.Tasks.Staying(), batchPause)
 		}
-		batch, age := b.trays.seal(t)
+		batch, age := b.unroutableBuffers.seal(t)
 		if err := b.insistOn(t, batch, age); err != nil {
 			b.miss(t.name, batch.messages, err.Error())
 			continue
@@ -203,21 +203,21 @@ func (b *Bins) empty(t *tray) {
 		b.kept.Add(uint64(batch.messages))
 		b.keptUnroutable.Add(uint64(batch.messages))
 	}
-	b.miss(t.name, b.trays.takeRefused(t), tooFast)
+	b.miss(t.name, b.unroutableBuffers.takeRefused(t), tooFast)
 }
 
 // insistOn tries to store a batch for as long as it is to be kept. An error is the cause of a Gap.
-func (b *Bins) insistOn(t *tray, batch *strayBatch, age time.Duration) error {
+func (b *Bins) insistOn(t *unroutableBuffer, batch *unroutableBatch, age time.Duration) error {
 	staying := b.opts.Tasks.Staying()
 	for backoff := (tasks.Backoff{Last: time.Second}); b.opts.State().HasVHost(t.vhost); {
 		ctx, cancel := context.WithTimeout(staying, stepTime)
-		err := b.storeStrays(ctx, t.name, batch, age)
+		err := b.storeUnroutable(ctx, t.name, batch, age)
 		cancel()
 		cause := tooFast
 		if errors.Is(err, errNoRoom) {
 			cause = diskShort
 		}
-		b.miss(t.name, b.trays.takeRefused(t), cause)
+		b.miss(t.name, b.unroutableBuffers.takeRefused(t), cause)
 		if err == nil || time.Since(batch.began) > age {
 			return err
 		}
@@ -228,7 +228,7 @@ func (b *Bins) insistOn(t *tray, batch *strayBatch, age time.Duration) error {
 	return errNoVHost
 }
 
-func (b *Bins) storeStrays(ctx context.Context, n Name, batch *strayBatch, age time.Duration) error {
+func (b *Bins) storeUnroutable(ctx context.Context, n Name, batch *unroutableBatch, age time.Duration) error {
 	if b.ShortForUnroutable() {
 		return errNoRoom
 	}
@@ -259,8 +259,8 @@ func (b *Bins) Finish(ctx context.Context) {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/5)
 	}
-	for len(b.trays.waiting(anyName, began)) > 0 && time.Since(began) < limit {
-		if !tasks.Sleep(b.opts.Tasks.Staying(), strayPause) {
+	for len(b.unroutableBuffers.waiting(anyName, began)) > 0 && time.Since(began) < limit {
+		if !tasks.Sleep(b.opts.Tasks.Staying(), batchPause) {
 			return
 		}
 	}

@@ -35,8 +35,8 @@ func TestUnroutableMessagesWaitWithinTheirShare(t *testing.T) {
 		foreign := w.stray(b, "", "3")
 		pass(time.Minute)
 		w.stray(a, "flood", "x")
-		w.equal("within the limit", w.trays.bytes < w.opts.TrayBytes(), true)
-		w.equal("charged", w.opts.Budget.Used(budget.Unroutable), w.trays.bytes)
+		w.equal("within the limit", w.unroutableBuffers.bytes < w.opts.UnroutableBytes(), true)
+		w.equal("charged", w.opts.Budget.Used(budget.Unroutable), w.unroutableBuffers.bytes)
 		w.equal("waiting", w.Waiting(modest.is, time.Now())[0].Messages, 2)
 
 		write(w, &w.down, false)
@@ -46,7 +46,7 @@ func TestUnroutableMessagesWaitWithinTheirShare(t *testing.T) {
 		w.equal("a part of the flood", len(w.contents(flood)) > 200, true)
 		kept, _, missed := w.Totals()
 		w.equal("kept or missed", kept+missed, 2104)
-		w.equal("memory", fmt.Sprint(w.trays.bytes, w.trays.byName, w.trays.byVHost), "0 map[] map[]")
+		w.equal("memory", fmt.Sprint(w.unroutableBuffers.bytes, w.unroutableBuffers.byName, w.unroutableBuffers.byVHost), "0 map[] map[]")
 		w.equal("charged", w.opts.Budget.Input(), 0)
 	})
 }

@@ -49,15 +49,15 @@ func inWorld(t *testing.T, test func(*world)) {
 		defer synctest.Wait()
 		defer o.Tasks.Cancel()
 		w.Bins = New(records.New(o), Options{
-			Options:    o,
-			Disk:       w.measure,
-			DiskAlarm:  func(string) bool { return read(w, &w.alarm) },
-			CatchUp:    context.Context.Err,
-			OnRestored: func(_ Name, _ string, _ time.Time, n uint64) { w.reported += n },
-			Allowances: func() map[string]int64 { return read(w, &w.allowances) },
-			Budget:     budget.New(4<<20, budget.Patience),
-			TrayBytes:  func() int64 { return 1 << 20 },
-			Leads:      func() bool { return true },
+			Options:         o,
+			Disk:            w.measure,
+			DiskAlarm:       func(string) bool { return read(w, &w.alarm) },
+			CatchUp:         context.Context.Err,
+			OnRestored:      func(_ Name, _ string, _ time.Time, n uint64) { w.reported += n },
+			Allowances:      func() map[string]int64 { return read(w, &w.allowances) },
+			Budget:          budget.New(4<<20, budget.Patience),
+			UnroutableBytes: func() int64 { return 1 << 20 },
+			Leads:           func() bool { return true },
 		})
 		w.propose(meta.StartNode{Node: "n1"})
 		test(w)

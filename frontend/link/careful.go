@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// caution is what a job remembers of its failures at another broker, from one attempt to the next.
-type caution struct {
+// failureHistory is what a job remembers of its failures at another broker, from one attempt to the next.
+type failureHistory struct {
 	crashed bool // see Subscription.afterCrash
 	detour  bool // the next source is a detour
 }
@@ -38,8 +38,8 @@ func (d *Dialer) Careful(c Conn, o DialOptions, mode AckMode, r *Reporter) Conn 
 func (c *careful) Source(ctx context.Context, s Subscription) (_ Source, err error) {
 	r := c.reporter
 	r.mu.Lock()
-	before := r.caution
-	r.caution.detour = false
+	before := r.failureHistory
+	r.failureHistory.detour = false
 	r.mu.Unlock()
 
 	_, through := c.through.Load(s.Queue)
@@ -129,12 +129,12 @@ func (w *watched) fail(why error) {
 		if !Crashed(why) || w.conn.options.AMQP10 {
 			return
 		}
-		r.caution.crashed = true
+		r.failureHistory.crashed = true
 		if w.detour {
 			// Returned messages take turns. A strict alternation could give each the wrong protocol.
-			r.caution.detour = r.status.Setbacks%4 == 2
+			r.failureHistory.detour = r.status.Setbacks%4 == 2
 		} else {
-			r.caution.detour = errors.Is(why, ErrUnreadable) && w.conn.mode == OnConfirm
+			r.failureHistory.detour = errors.Is(why, ErrUnreadable) && w.conn.mode == OnConfirm
 		}
 	})
 }

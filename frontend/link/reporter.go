@@ -18,11 +18,11 @@ type Reporter struct {
 	fence   *fence        // nil outside a Supervisor
 	changed func(*Status) // called under mu with each new state, unless it is nil
 
-	mu      sync.Mutex
-	status  Status
-	pumps   map[*figures]figures // the last report of each running pump
-	caution caution
-	logged  string // the trouble that was logged last
+	mu             sync.Mutex
+	status         Status
+	pumps          map[*figures]figures // the last report of each running pump
+	failureHistory failureHistory
+	logged         string // the trouble that was logged last
 }
 
 // figures are what one pump reports.

@@ -32,8 +32,8 @@ const (
 
 var errGivenUp = wiremqtt.Errorf(wiremqtt.ImplementationError, "the cluster has taken this node for dead, and publishes the will")
 
-// testament is all that a node needs to publish a will. The store has it as JSON.
-type testament struct {
+// storedWill is all that a node needs to publish a will. The store has it as JSON.
+type storedWill struct {
 	Client, Exchange           string
 	User                       cluster.Testator
 	Topic, Properties, Payload []byte
@@ -43,7 +43,7 @@ type testament struct {
 
 // will is the message that is published when a connection ends without a normal DISCONNECT.
 type will struct {
-	testament
+	storedWill
 	successor chan bool           // receives the clean start flag of the client's next connection
 	stored    *cluster.StoredWill // nil if the client may not publish it
 	revoked   bool
@@ -54,7 +54,7 @@ func (c *conn) newWill(m *wiremqtt.Message) *will {
 	if m.Topic == nil {
 		return nil
 	}
-	return &will{successor: make(chan bool, 1), testament: testament{c.clientID, c.protocol.opts.Exchange, c.vhost().Testator(),
+	return &will{successor: make(chan bool, 1), storedWill: storedWill{c.clientID, c.protocol.opts.Exchange, c.vhost().Testator(),
 		bytes.Clone(m.Topic), bytes.Clone(m.Properties), bytes.Clone(m.Payload), m.QoS, m.Retain}}
 }
 
@@ -80,7 +80,7 @@ func (c *conn) storeWill(hadSession, resumes bool) error {
 		c.vhost().SucceedWills(c.author(), hadSession, resumes)
 		return nil
 	}
-	data, err := json.Marshal(&c.will.testament)
+	data, err := json.Marshal(&c.will.storedWill)
 	if err == nil {
 		c.will.stored = c.vhost().KeepWill(c.author(), mqttstore.Will{Delay: c.willDelay(), Resumes: resumes, Data: data}, func() { c.End(errGivenUp) })
 	}
@@ -197,7 +197,7 @@ func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) clus
 	return func(owned context.Context, vhost string, by mqttstore.Author, data []byte) {
 		ctx, cancel := context.WithTimeout(owned, orphanTimeout)
 		defer cancel()
-		var t testament
+		var t storedWill
 		if err := json.Unmarshal(data, &t); err != nil {
 			t.warn(log, vhost, err)
 			return
@@ -218,12 +218,12 @@ func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) clus
 	}
 }
 
-func (t *testament) warn(log *slog.Logger, vhost string, cause error) {
+func (t *storedWill) warn(log *slog.Logger, vhost string, cause error) {
 	log.Warn("will is refused or not confirmed", "user", t.User.Name, "vhost", vhost, "name", t.Client, "cause", cause)
 }
 
 // publish retains and routes a will. For ifOwned, see mqttstore.Client.RetainWill.
-func (t *testament) publish(ctx context.Context, a *cluster.Access, vhost string, by mqttstore.Author, ifOwned bool,
+func (t *storedWill) publish(ctx context.Context, a *cluster.Access, vhost string, by mqttstore.Author, ifOwned bool,
 	route func(context.Context, frontend.Message) error) error {
 	if err := mqttsession.Of(a).CheckMQTTWill(t.Exchange, t.Topic); err != nil {
 		return err

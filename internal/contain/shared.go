@@ -24,7 +24,7 @@ var shared = map[string]bool{
 
 	// A queue relies on what Deliveries says of the messages that it holds.
 	"frontend.Deliveries": true, "frontend.Deliveries.Consume": false, "frontend.Deliveries.consumeArguments": false,
-	"frontend.Consumer": true, "frontend.publishBuffer": true, "frontend.piles": true, "frontend.replies": true,
+	"frontend.Consumer": true, "frontend.publishBuffer": true, "frontend.heldBacklogs": true, "frontend.replies": true,
 	"frontend.roomLocks": true, "frontend.Tracer": true,
 	"frontend.Server": true, "frontend.Server.Local": false, "frontend.Server.Publish": false, "frontend.Server.publish": false,
 	"frontend/transport.Listeners": true, "frontend/link.Supervisor": true, "frontend/link.Reporter": true,

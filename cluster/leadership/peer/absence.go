@@ -32,8 +32,8 @@ const (
 	relinkTime, reattachTime = 10 * time.Second, 3 * time.Second
 )
 
-// absentee holds what the lost links of one node have left at this node's classic queues.
-type absentee struct {
+// absentNode holds what the lost links of one node have left at this node's classic queues.
+type absentNode struct {
 	svc  *Service
 	node string
 
@@ -47,25 +47,27 @@ type absentee struct {
 
 // absence is what one engine keeps for the clients of one node.
 type absence struct {
-	consumers map[likeness][]*queue.Consumer // that have not returned; no list is empty
+	consumers map[consumerTraits][]*queue.Consumer // that have not returned; no list is empty
 	unclaimed offsets.Set
 	requeues  []*enginev1.Requeue
 	returned  []*subscription // suspended until the absence ends
 	age       time.Duration   // since a link last left something here
 }
 
-// likeness is what a consumer keeps from link to link. Consumers of different channels can be alike,
+// consumerTraits is what a consumer keeps from link to link. Consumers of different channels can be alike,
 // and then differ only in whether they are active.
-type likeness struct {
+type consumerTraits struct {
 	tag              string
 	priority         int32
 	noAck, exclusive bool
 }
 
-func likenessOf(c *queue.Consumer) likeness { return likeness{c.Tag, c.Priority, c.NoAck, c.Exclusive} }
+func traitsOf(c *queue.Consumer) consumerTraits {
+	return consumerTraits{c.Tag, c.Priority, c.NoAck, c.Exclusive}
+}
 
 func (a *absence) addConsumer(c *queue.Consumer) {
-	a.consumers[likenessOf(c)] = append(a.consumers[likenessOf(c)], c)
+	a.consumers[traitsOf(c)] = append(a.consumers[traitsOf(c)], c)
 }
 
 func (a *absence) addDeliveries(ranges []queue.Range) {
@@ -76,7 +78,7 @@ func (a *absence) addDeliveries(ranges []queue.Range) {
 
 // takeFormer removes and returns the predecessor of a returning consumer, or nil.
 func (a *absence) takeFormer(c *queue.Consumer) *queue.Consumer {
-	key := likenessOf(c)
+	key := traitsOf(c)
 	alike := a.consumers[key]
 	if len(alike) == 0 {
 		return nil
@@ -120,7 +122,7 @@ func (l leftovers) giveBack(h queue.Handle) {
 }
 
 // keep adds to the absence at h what can wait for the node, and returns the rest.
-func (n *absentee) keep(h queue.Handle, l leftovers) (rest leftovers) {
+func (n *absentNode) keep(h queue.Handle, l leftovers) (rest leftovers) {
 	e := classic(h)
 	if e == nil || n.clientsGone() {
 		return l
@@ -147,7 +149,7 @@ func (n *absentee) keep(h queue.Handle, l leftovers) (rest leftovers) {
 	}
 	a := n.queues[e]
 	if a == nil {
-		a = &absence{consumers: make(map[likeness][]*queue.Consumer)}
+		a = &absence{consumers: make(map[consumerTraits][]*queue.Consumer)}
 		n.queues[e] = a
 	}
 	a.returned, a.age, n.idle = nil, 0, 0
@@ -165,7 +167,7 @@ func (n *absentee) keep(h queue.Handle, l leftovers) (rest leftovers) {
 }
 
 // clientsGone reports whether there is no reason to wait for the node's clients.
-func (n *absentee) clientsGone() bool {
+func (n *absentNode) clientsGone() bool {
 	o := n.svc.opts.Outages
 	return o == nil || n.svc.ctx.Err() != nil || !o.KeepsClients(n.node) || n.svc.bars(n.node)
 }
@@ -177,14 +179,14 @@ func (b *subscription) InDoubt() bool {
 }
 
 // watch ends the absences that no claim ends. It returns when none is left.
-func (n *absentee) watch() {
+func (n *absentNode) watch() {
 	for left := true; left; {
 		tasks.Sleep(n.svc.ctx, absencePoll)
 		left = n.poll()
 	}
 }
 
-func (n *absentee) poll() (left bool) {
+func (n *absentNode) poll() (left bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.idle += absencePoll
@@ -207,14 +209,14 @@ func (n *absentee) poll() (left bool) {
 }
 
 // linking restarts the wait for the node's calls, because it is opening a link.
-func (n *absentee) linking() {
+func (n *absentNode) linking() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.idle = 0
 }
 
 // end gives up what is left of the absence at e, and resumes the consumers that are back. mu is held.
-func (n *absentee) end(e *queue.Queue) {
+func (n *absentNode) end(e *queue.Queue) {
 	a := n.queues[e]
 	delete(n.queues, e)
 	var gone []*queue.Consumer
@@ -227,10 +229,10 @@ func (n *absentee) end(e *queue.Queue) {
 	}
 }
 
-// reattach runs step, with absentee.mu held, if the link's node has an absence at h. The absence ends
+// reattach runs step, with absentNode.mu held, if the link's node has an absence at h. The absence ends
 // if step returns true. A late call of an ended link finds none.
 func (s *serverLink) reattach(h queue.Handle, step func(*absence) (complete bool)) (found bool) {
-	n, e := s.absentee, classic(h)
+	n, e := s.absentNode, classic(h)
 	if e == nil {
 		return false
 	}

@@ -16,18 +16,18 @@ import (
 
 // serverLink is the server side of one connection.
 type serverLink struct {
-	svc      *Service
-	node     string
-	absentee *absentee // shared by all links of node
-	protocol uint32
-	framer   *framer
-	out      *eventOutbox
-	ctx      context.Context // ends with the link
-	stop     context.CancelFunc
-	over     chan struct{} // closed after the link is cleaned up
-	heard    atomic.Bool
-	calls    atomic.Int32 // calls in flight
-	inFlight atomic.Int64 // bytes delivered and not credited
+	svc        *Service
+	node       string
+	absentNode *absentNode // shared by all links of node
+	protocol   uint32
+	framer     *framer
+	out        *eventOutbox
+	ctx        context.Context // ends with the link
+	stop       context.CancelFunc
+	over       chan struct{} // closed after the link is cleaned up
+	heard      atomic.Bool
+	calls      atomic.Int32 // calls in flight
+	inFlight   atomic.Int64 // bytes delivered and not credited
 	// streamed is inFlight for streams. A slow reader keeps its window full, which must not shrink
 	// the windows of the consumers of queues.
 	streamed atomic.Int64
@@ -55,7 +55,7 @@ type fetched struct {
 }
 
 func newServerLink(v *Service, node string, version uint32, framer *framer) *serverLink {
-	s := &serverLink{svc: v, node: node, absentee: v.absentee(node), protocol: version, framer: framer, over: make(chan struct{}),
+	s := &serverLink{svc: v, node: node, absentNode: v.absentNode(node), protocol: version, framer: framer, over: make(chan struct{}),
 		subs: make(map[uint64]*subscription), gets: make(map[uint64][]*fetched), prepared: make(map[uint64]queue.Handle),
 		consuming: make(map[uint64]chan struct{}), abandoning: make(map[uint64]chan struct{})}
 	s.ctx, s.stop = context.WithCancel(v.ctx)
@@ -108,7 +108,7 @@ func (s *serverLink) giveBack() {
 		byQueue[sub.h] = l
 	}
 	for h, l := range byQueue {
-		s.absentee.keep(h, l).giveBack(h)
+		s.absentNode.keep(h, l).giveBack(h)
 	}
 	for _, sub := range subs {
 		sub.leaveRemainder()

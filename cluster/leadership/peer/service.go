@@ -85,12 +85,12 @@ type Service struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	mu        sync.Mutex
-	links     map[string]*serverLink // by node
-	absentees map[string]*absentee   // likewise
-	bar       bar
-	closed    bool
-	work      sync.WaitGroup // counts links and their goroutines
+	mu          sync.Mutex
+	links       map[string]*serverLink // by node
+	absentNodes map[string]*absentNode // likewise
+	bar         bar
+	closed      bool
+	work        sync.WaitGroup // counts links and their goroutines
 }
 
 // NewService returns a Service.
@@ -104,7 +104,7 @@ func NewService(o ServiceOptions) *Service {
 	}
 	o.LinkTimeout = cmp.Or(o.LinkTimeout, defaultLinkTimeout)
 	o.AwaitTimeout = cmp.Or(o.AwaitTimeout, defaultAwaitTimeout)
-	v := &Service{opts: o, links: make(map[string]*serverLink), absentees: make(map[string]*absentee)}
+	v := &Service{opts: o, links: make(map[string]*serverLink), absentNodes: make(map[string]*absentNode)}
 	v.remainders.byKey = make(map[uint64]*remainder)
 	v.answers.byTicket = make(map[answerKey]*answer)
 	v.ctx, v.cancel = context.WithCancel(context.Background())
@@ -144,14 +144,14 @@ func (v *Service) Left(id uint64, e *queue.Queue) {
 	}
 }
 
-// absentee returns the absentee of a node, creating it if needed.
-func (v *Service) absentee(node string) *absentee {
+// absentNode returns the absentNode of a node, creating it if needed.
+func (v *Service) absentNode(node string) *absentNode {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.absentees[node] == nil {
-		v.absentees[node] = &absentee{svc: v, node: node, queues: make(map[*queue.Queue]*absence)}
+	if v.absentNodes[node] == nil {
+		v.absentNodes[node] = &absentNode{svc: v, node: node, queues: make(map[*queue.Queue]*absence)}
 	}
-	return v.absentees[node]
+	return v.absentNodes[node]
 }
 
 // Serves reports whether node has a link to this one.
@@ -210,7 +210,7 @@ var (
 // that link's deliveries can be claimed.
 func (v *Service) begin(node string, version uint32, framer *framer) (*serverLink, error) {
 	s := newServerLink(v, node, version, framer)
-	s.absentee.linking()
+	s.absentNode.linking()
 	v.mu.Lock()
 	if v.closed {
 		v.mu.Unlock()

@@ -21,8 +21,8 @@ const (
 	headerUser     = "x-migration-user-id"
 )
 
-// conduit is a consumer of one queue of a pair, and a publisher to the other. One goroutine uses it.
-type conduit struct {
+// forwarder is a consumer of one queue of a pair, and a publisher to the other. One goroutine uses it.
+type forwarder struct {
 	*pair
 	from        side
 	worker      side // index of its goroutine in pairState
@@ -40,17 +40,17 @@ type conduit struct {
 
 // open prepares the destination. The caller starts the consumer after that, so that a failure
 // requeues nothing.
-func (p *pair) open(ctx context.Context, from side, queues [2]*queueInfo) (*conduit, error) {
-	c := &conduit{pair: p, from: from, destination: queues[from.other()]}
+func (p *pair) open(ctx context.Context, from side, queues [2]*queueInfo) (*forwarder, error) {
+	c := &forwarder{pair: p, from: from, destination: queues[from.other()]}
 	if queues[from].stream() {
 		c.worker = from
 	}
-	p.conduits[c.worker] = c
+	p.forwarders[c.worker] = c
 	return c, c.openSink(ctx, "")
 }
 
 // openSink makes sure of a sink for an address of AMQP 1.0, or for "" of one that routes as 0-9-1 does.
-func (c *conduit) openSink(ctx context.Context, address string) (err error) {
+func (c *forwarder) openSink(ctx context.Context, address string) (err error) {
 	if c.sink != nil && c.sinkAddress == address {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (c *conduit) openSink(ctx context.Context, address string) (err error) {
 	return err
 }
 
-func (c *conduit) closeSink() {
+func (c *forwarder) closeSink() {
 	if c.sink != nil {
 		c.sink.Close()
 		c.sink = nil
@@ -71,7 +71,7 @@ func (c *conduit) closeSink() {
 }
 
 // attach replaces the consumer, and so requeues what the former one has not acknowledged.
-func (c *conduit) attach(ctx context.Context, amqp10 bool, q *queueInfo, window int64, args wire.Table) error {
+func (c *forwarder) attach(ctx context.Context, amqp10 bool, q *queueInfo, window int64, args wire.Table) error {
 	c.detach()
 	in := c.connKey(c.from)
 	in.amqp10 = amqp10
@@ -82,12 +82,12 @@ func (c *conduit) attach(ctx context.Context, amqp10 bool, q *queueInfo, window 
 	return err
 }
 
-func (c *conduit) adopt(source link.Source) {
+func (c *forwarder) adopt(source link.Source) {
 	c.source = source
 	c.change(func(s *pairState) { s.attached[c.from], s.problems[c.worker] = true, nil })
 }
 
-func (c *conduit) detach() {
+func (c *forwarder) detach() {
 	if c.source != nil {
 		c.source.Close()
 		c.source = nil
@@ -95,7 +95,7 @@ func (c *conduit) detach() {
 	}
 }
 
-func (c *conduit) close() {
+func (c *forwarder) close() {
 	c.detach()
 	c.closeSink()
 }
@@ -118,18 +118,18 @@ func (p *pair) consume(ctx context.Context, in connKey, q *queueInfo, window int
 }
 
 // receive returns no messages and no error after idlePause, or when ctx ends.
-func (c *conduit) receive(ctx context.Context) ([]link.Message, error) {
+func (c *forwarder) receive(ctx context.Context) ([]link.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, idlePause)
 	defer cancel()
 	batch, err := c.source.Receive(ctx)
 	if ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
 		return nil, nil
 	}
-	c.scales[c.from].weigh(batch)
+	c.sizeEstimates[c.from].weigh(batch)
 	return batch, err
 }
 
-func (c *conduit) ack(tags []uint64) error {
+func (c *forwarder) ack(tags []uint64) error {
 	if len(tags) == 0 {
 		return nil
 	}
@@ -139,7 +139,7 @@ func (c *conduit) ack(tags []uint64) error {
 // send publishes messages until all are confirmed. It returns the tags of the confirmed ones, also
 // with an error. It waits out trouble at the destination, because giving the messages back counts
 // against their delivery limit, and may delete an auto-delete queue.
-func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64, err error) {
+func (c *forwarder) send(ctx context.Context, batch []link.Message) (tags []uint64, err error) {
 	defer func() {
 		c.moved[c.from].Add(uint64(len(tags)))
 		c.r.moved[c.from].Add(uint64(len(tags)))
@@ -176,7 +176,7 @@ func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64
 
 // publish makes one attempt with the first messages that can share a sink. It returns the tags of
 // the confirmed ones, and all other messages.
-func (c *conduit) publish(ctx context.Context, batch []link.Message, most int) (tags []uint64, rest []link.Message, refusal error) {
+func (c *forwarder) publish(ctx context.Context, batch []link.Message, most int) (tags []uint64, rest []link.Message, refusal error) {
 	address, n := c.address10(&batch[0]), 1
 	for n < min(most, len(batch)) && c.address10(&batch[n]) == address {
 		n++
@@ -213,19 +213,19 @@ func (c *conduit) publish(ctx context.Context, batch []link.Message, most int) (
 	return tags, batch, cmp.Or(err, refusal)
 }
 
-func (c *conduit) report(problem error) {
+func (c *forwarder) report(problem error) {
 	c.change(func(s *pairState) { s.problems[c.worker] = problem })
 }
 
 // stall reports a problem and pauses. It returns false if there is no reason to try again.
-func (c *conduit) stall(ctx context.Context, problem error) bool {
+func (c *forwarder) stall(ctx context.Context, problem error) bool {
 	c.report(problem)
 	return tasks.Sleep(ctx, restPause) && (c.obsolete == nil || !c.obsolete(ctx))
 }
 
 // redirectReplies replaces a reply_to that names a private queue, which the other broker cannot
 // reach, with the name of a stand-in. declared holds the queues whose stand-ins are known to exist.
-func (c *conduit) redirectReplies(ctx context.Context, m *link.Message, declared map[string]bool) error {
+func (c *forwarder) redirectReplies(ctx context.Context, m *link.Message, declared map[string]bool) error {
 	var view wire.PropertyView
 	if err := wire.ScanProperties(m.Properties, &view); err != nil || len(view.ReplyTo) == 0 || c.destination.stream() {
 		return err
@@ -248,7 +248,7 @@ func (c *conduit) redirectReplies(ctx context.Context, m *link.Message, declared
 }
 
 // isPrivate reports whether the source has a private queue of this name.
-func (c *conduit) isPrivate(ctx context.Context, queue string) bool {
+func (c *forwarder) isPrivate(ctx context.Context, queue string) bool {
 	generated := strings.HasPrefix(queue, "amq.gen-")
 	if c.from == here {
 		q := c.r.broker.State().Queue(c.VHost, queue)
@@ -266,7 +266,7 @@ func (c *conduit) isPrivate(ctx context.Context, queue string) bool {
 }
 
 // address directs a message to the destination queue and no other.
-func (c *conduit) address(m *link.Message) error {
+func (c *forwarder) address(m *link.Message) error {
 	if err := makePublishable(m); err != nil {
 		return err
 	}
@@ -301,7 +301,7 @@ func (c *conduit) address(m *link.Message) error {
 	return err
 }
 
-func (c *conduit) addressThere(m *link.Message, p *wire.Properties) {
+func (c *forwarder) addressThere(m *link.Message, p *wire.Properties) {
 	queue, user := c.destination.Queue, c.r.spec.Login.User
 	if p.Has(wire.FlagUserID) && !isOwn(user) && p.UserID != user { // RabbitMQ would refuse it
 		p.Headers = p.Headers.Set(headerUser, wire.String(p.UserID))

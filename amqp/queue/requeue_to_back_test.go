@@ -172,8 +172,8 @@ func TestManyAtBack(t *testing.T) {
 	equal(t, "messages, last first", got, span(0, 1000))
 }
 
-// TestRearLoadsBlocksOnce has paged-out messages at the back alternate with fresh ones.
-func TestRearLoadsBlocksOnce(t *testing.T) {
+// TestRequeueToBackLoadsBlocksOnce has paged-out messages at the back alternate with fresh ones.
+func TestRequeueToBackLoadsBlocksOnce(t *testing.T) {
 	t.Parallel()
 	const n = 100
 	l := newEpochLog()
@@ -199,9 +199,9 @@ func TestRearLoadsBlocksOnce(t *testing.T) {
 	}
 }
 
-// TestRearCountsAsMemory follows the node's memory count through a requeue to the back, a failover,
+// TestRequeueToBackCountsAsMemory follows the node's memory count through a requeue to the back, a failover,
 // a redelivery and a purge.
-func TestRearCountsAsMemory(t *testing.T) {
+func TestRequeueToBackCountsAsMemory(t *testing.T) {
 	t.Parallel()
 	const n = 500
 	memory := NewMemory(0, 0)
@@ -222,15 +222,15 @@ func TestRearCountsAsMemory(t *testing.T) {
 	records := memory.Resident()
 	returned(q, c, Release, s.offsets[0], s.offsets[n-1])
 	q.FlushGone()
-	expect("after the requeue", records+n*rearCost)
+	expect("after the requeue", records+n*backCost)
 
 	q, l = failover(q, l, 0, back)
 	defer q.Drop()
 	q.Begin()
-	expect("after a failover", n*rearCost)
+	expect("after a failover", n*backCost)
 	p := takeOne(q, l)
 	ack(q, nil, p.First, p.First)
-	expect("after one delivery", records+(n-1)*rearCost)
+	expect("after one delivery", records+(n-1)*backCost)
 	if _, err := q.purgeThen(func(error) {}); err != nil {
 		t.Fatal(err)
 	}

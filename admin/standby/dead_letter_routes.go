@@ -102,7 +102,7 @@ func (ls *letterSearch) destinationOf(b *meta.Binding) (_ meta.Entity, uncopied 
 }
 
 // declareRoutes is the primary's side. It changes no definition that exists.
-func (l *landing) declareRoutes(ctx context.Context) error {
+func (l *vhostResolver) declareRoutes(ctx context.Context) error {
 	var sent, placed []meta.Entity
 	for _, x := range l.r.Letters.Exchanges {
 		sent = append(sent, x)

@@ -195,14 +195,14 @@ func (n *Network) challenge(l *grpcLink, c *conn) code {
 	return codeContested // it may only be slow; if it is gone, grpcLink.watch ends c within seconds
 }
 
-// screening judges the other process in one handshake. A nil one accepts all.
-type screening struct {
+// duplicateCheck judges the other process in one handshake. A nil one accepts all.
+type duplicateCheck struct {
 	network *Network
 	remote  net.Addr
 }
 
 // judge returns this side's code for an authenticated hello, given that of checkIdentities.
-func (s *screening) judge(theirs *hello, identities code) code {
+func (s *duplicateCheck) judge(theirs *hello, identities code) code {
 	if s == nil || theirs.kind == kindTool {
 		return identities
 	}
@@ -219,7 +219,7 @@ func (s *screening) judge(theirs *hello, identities code) code {
 	return verdict
 }
 
-func (s *screening) verdict(theirs *hello) code {
+func (s *duplicateCheck) verdict(theirs *hello) code {
 	n := s.network
 	if n.processes.ownStanding() == standingSecond {
 		return codeContested
@@ -241,7 +241,7 @@ func (s *screening) verdict(theirs *hello) code {
 
 // meetTwin handles a process with this node's own id. If only one of the two is a member, that
 // decides without a third node.
-func (s *screening) meetTwin(theirs *hello) {
+func (s *duplicateCheck) meetTwin(theirs *hello) {
 	n := s.network
 	if theirs.run == n.run || theirs.id.Cluster != n.options.ClusterID() {
 		return
@@ -254,7 +254,7 @@ func (s *screening) meetTwin(theirs *hello) {
 	}
 }
 
-func (s *screening) note(theirs *hello) {
+func (s *duplicateCheck) note(theirs *hello) {
 	n, host := s.network, hostOf(s.remote)
 	if n.processes.note(theirs.run, Sighting{theirs.id, host, time.Now()}) {
 		n.log.Warn("another process runs as a member of this cluster, and is kept out", "node", theirs.id.label(), "host", host)
@@ -263,7 +263,7 @@ func (s *screening) note(theirs *hello) {
 
 // heed acts on the code of the other side, unless this side has refused that: in a copy of a whole
 // cluster, the copies take the originals for second processes.
-func (s *screening) heed(theirs *hello, own, received code) {
+func (s *duplicateCheck) heed(theirs *hello, own, received code) {
 	if s == nil || own != codeOK || received != codeSecond {
 		return
 	}

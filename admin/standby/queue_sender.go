@@ -10,17 +10,17 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// stallTime is how long a courier waits for queues that cannot be read or written.
+// stallTime is how long a queueSender waits for queues that cannot be read or written.
 const stallTime = 15 * time.Second
 
-// stalled is the error of a courier that has sent all that it could.
+// stalled is the error of a queueSender that has sent all that it could.
 type stalled string
 
 func (e stalled) Error() string { return string(e) }
 
-// courier reads queues of this cluster, and sends their messages to the primary, for a rescue or a
+// queueSender reads queues of this cluster, and sends their messages to the primary, for a rescue or a
 // hand-back.
-type courier struct {
+type queueSender struct {
 	reader
 	send    func(context.Context, *request) (*reply, error)
 	tenants map[string]tenant
@@ -39,8 +39,8 @@ type courier struct {
 	detoured bool            // the last round has put some messages into a vhost of another name
 }
 
-func (s *Service) newCourier(p *pair, send func(context.Context, *request) (*reply, error)) *courier {
-	c := &courier{send: send, tenants: tenantsOf(s.broker.State(), p.Partner), held: map[uint64]*holding{}, remarks: map[string]bool{}}
+func (s *Service) newQueueSender(p *pair, send func(context.Context, *request) (*reply, error)) *queueSender {
+	c := &queueSender{send: send, tenants: tenantsOf(s.broker.State(), p.Partner), held: map[uint64]*holding{}, remarks: map[string]bool{}}
 	c.restart()
 	c.announce = func(ctx context.Context) error {
 		p.Unanswered++
@@ -54,12 +54,12 @@ func (s *Service) newCourier(p *pair, send func(context.Context, *request) (*rep
 	return c
 }
 
-func (c *courier) request(op op) *request {
+func (c *queueSender) request(op op) *request {
 	return &request{Op: op, Tenants: c.tenants, WentBack: c.wentBack, Queues: map[uint64]*meta.Queue{}, Parcels: map[uint64]*parcel{}}
 }
 
 // run works until two rounds in a row find nothing. Errors include stalled.
-func (c *courier) run(ctx context.Context) error {
+func (c *queueSender) run(ctx context.Context) error {
 	for quiet, progressed, fed := 0, time.Now(), 0; quiet < 2; quiet++ {
 		before := c.messages
 		r, err := c.round(ctx)
@@ -83,7 +83,7 @@ func (c *courier) run(ctx context.Context) error {
 	return nil
 }
 
-func (c *courier) round(ctx context.Context) (*round, error) {
+func (c *queueSender) round(ctx context.Context) (*round, error) {
 	ask := roundRequest{Rest: true, Halted: c.halted, Budget: roundBytes, Open: map[uint64]*holding{}}
 	for id, h := range c.held {
 		if _, fed := c.feeds[id]; !fed && len(ask.Open) < maxOpens {
@@ -129,7 +129,7 @@ func (c *courier) round(ctx context.Context) (*round, error) {
 	return r, c.save(ctx, taken)
 }
 
-func (c *courier) pack(r *round) *request {
+func (c *queueSender) pack(r *round) *request {
 	send := c.request(opRescue)
 	for id, u := range r.updates {
 		q, p := c.defs.QueueByID(id), &parcel{Content: u.Content}

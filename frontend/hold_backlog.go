@@ -12,18 +12,18 @@ import (
 )
 
 // A bound for each connection does not bound a node: clients can be many, and can close and connect
-// again. So the node also sums up what waits at each obstacle. While it is crowded, a message for a
-// high pile stays in its socket, and other messages pass.
+// again. So the node also sums up what waits at each bottleneck. While it is crowded, a message for a
+// high backlog stays in its socket, and other messages pass.
 
 const (
-	// highPile is the weight that may wait at one obstacle however crowded the node is.
-	highPile = 1 << 20
+	// largeBacklog is the weight that may wait at one bottleneck however crowded the node is.
+	largeBacklog = 1 << 20
 	// closedWeight stands for the memory of a closed connection that its messages keep alive.
 	closedWeight = 32 << 10
 )
 
-// obstacle is what messages wait for in a vhost: the quotas that apply to a user, or else a queue.
-type obstacle struct {
+// bottleneck is what messages wait for in a vhost: the quotas that apply to a user, or else a queue.
+type bottleneck struct {
 	user  string // auth.Identity.Key
 	queue uint64
 	// rest marks the sum of what else the user has waiting: at full queues, and set aside.
@@ -32,38 +32,38 @@ type obstacle struct {
 	wills bool
 }
 
-// pile describes the messages of all connections at one obstacle.
-type pile struct {
+// heldBacklog describes the messages of all connections at one bottleneck.
+type heldBacklog struct {
 	weight int64
 	hold   Hold          // the latest wait for a quota
-	low    chan struct{} // closed when weight falls to highPile; nil unless it is above
+	low    chan struct{} // closed when weight falls to largeBacklog; nil unless it is above
 }
 
-// piles holds the piles that are not empty. No other lock is taken under mu.
-type piles struct {
+// heldBacklogs holds the backlogs that are not empty. No other lock is taken under mu.
+type heldBacklogs struct {
 	mu      sync.Mutex
-	byVHost map[string]map[obstacle]pile
+	byVHost map[string]map[bottleneck]heldBacklog
 }
 
-// add changes the weight of a pile, and its hold unless that is zero.
-func (ps *piles) add(vhost string, at obstacle, weight int, hold Hold) {
+// add changes the weight of a backlog, and its hold unless that is zero.
+func (ps *heldBacklogs) add(vhost string, at bottleneck, weight int, hold Hold) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.byVHost == nil {
-		ps.byVHost = make(map[string]map[obstacle]pile)
+		ps.byVHost = make(map[string]map[bottleneck]heldBacklog)
 	}
 	in := ps.byVHost[vhost]
 	if in == nil {
-		in = make(map[obstacle]pile)
+		in = make(map[bottleneck]heldBacklog)
 		ps.byVHost[vhost] = in
 	}
 	p := in[at]
 	if hold != (Hold{}) {
 		p.hold = hold
 	}
-	if p.weight += int64(weight); p.weight > highPile && p.low == nil {
+	if p.weight += int64(weight); p.weight > largeBacklog && p.low == nil {
 		p.low = make(chan struct{})
-	} else if p.weight <= highPile && p.low != nil {
+	} else if p.weight <= largeBacklog && p.low != nil {
 		close(p.low)
 		p.low = nil
 	}
@@ -74,25 +74,25 @@ func (ps *piles) add(vhost string, at obstacle, weight int, hold Hold) {
 	}
 }
 
-// get returns a pile, and whether the vhost has any.
-func (ps *piles) get(vhost string, at obstacle) (_ pile, some bool) {
+// get returns a backlog, and whether the vhost has any.
+func (ps *heldBacklogs) get(vhost string, at bottleneck) (_ heldBacklog, some bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	in := ps.byVHost[vhost]
 	return in[at], in != nil
 }
 
-func (c *Conn) atQuotas() obstacle { return obstacle{user: c.user.Key()} }
+func (c *Conn) atQuotas() bottleneck { return bottleneck{user: c.user.Key()} }
 
-func (h *publishBuffer) pileUp(at obstacle, weight int) {
-	h.c.srv.piles.add(h.c.VHost, at, weight, Hold{})
+func (h *publishBuffer) addBacklog(at bottleneck, weight int) {
+	h.c.srv.heldBacklogs.add(h.c.VHost, at, weight, Hold{})
 }
 
-func (c *Conn) atRest() obstacle { return obstacle{user: c.user.Key(), rest: true} }
+func (c *Conn) atRest() bottleneck { return bottleneck{user: c.user.Key(), rest: true} }
 
-func (h *publishBuffer) pileAtQueue(q *routing.Queue, weight int) {
-	h.pileUp(obstacle{queue: q.Def.ID}, weight)
-	h.pileUp(h.c.atRest(), weight)
+func (h *publishBuffer) addQueueBacklog(q *routing.Queue, weight int) {
+	h.addBacklog(bottleneck{queue: q.Def.ID}, weight)
+	h.addBacklog(h.c.atRest(), weight)
 }
 
 // setAside counts the connection's reservations as held until back is called. They would otherwise
@@ -101,13 +101,13 @@ func (h *publishBuffer) setAside() (back func()) {
 	if h.c.Account.Total() <= budget.Allowance {
 		return func() {}
 	}
-	// The pile comes first: the next message in line looks at it as soon as there is room.
+	// The backlog comes first: the next message in line looks at it as soon as there is room.
 	n := int(h.c.Account.Total())
-	h.pileUp(h.c.atRest(), n)
+	h.addBacklog(h.c.atRest(), n)
 	restore := h.c.Account.SetAside()
 	return func() {
 		restore()
-		h.pileUp(h.c.atRest(), -n)
+		h.addBacklog(h.c.atRest(), -n)
 	}
 }
 
@@ -117,46 +117,46 @@ func (s *Server) held() int64 { return s.opts.Budget.Used(budget.Held) + s.opts.
 // crowded reports whether the node has used up the share of connections that do not consume.
 func (s *Server) crowded() bool { return s.held() >= s.opts.Budget.Share(budget.Held)/2 }
 
-// ownPile is pileAhead for a reservation whose queues are not known: it goes by the user. A client
+// ownBacklog is backlogAhead for a reservation whose queues are not known: it goes by the user. A client
 // that holds deliveries is stopped last, because its acknowledgements make room.
-func (c *Conn) ownPile() pile {
+func (c *Conn) ownBacklog() heldBacklog {
 	if !c.srv.crowded() {
-		return pile{}
+		return heldBacklog{}
 	}
 	shares := c.srv.held() / c.opts.Budget.Share(budget.Held)
 	if shares < 1 && c.consumes() || shares < 3 && c.holds(0, 1) {
-		return pile{}
+		return heldBacklog{}
 	}
-	at, _ := c.srv.piles.get(c.VHost, c.atQuotas())
+	at, _ := c.srv.heldBacklogs.get(c.VHost, c.atQuotas())
 	if at.low == nil && shares >= 1 && !c.consumes() { // the full queue may be the one that it drains
-		at, _ = c.srv.piles.get(c.VHost, c.atRest())
+		at, _ = c.srv.heldBacklogs.get(c.VHost, c.atRest())
 		at.hold = Hold{Reason: "other messages of the user wait for a quota or a full queue", Blocked: true}
 	}
 	return at
 }
 
-// bodyPile returns the pile that keeps the current message's body in the socket.
-func (p *Publisher) bodyPile() pile {
-	if at := p.pileAhead(p.props.raw); p.crowded {
+// bodyBacklog returns the backlog that keeps the current message's body in the socket.
+func (p *Publisher) bodyBacklog() heldBacklog {
+	if at := p.backlogAhead(p.props.raw); p.crowded {
 		return at
 	}
-	return p.c.ownPile()
+	return p.c.ownBacklog()
 }
 
 func (c *Conn) consumes() bool {
 	return c.anyDeliveries(func(d *Deliveries) bool { return len(d.consumers) > 0 || d.tally.unacked > 0 })
 }
 
-// pileAhead returns a high pile that the next message must not join, or one whose low is nil. It
+// backlogAhead returns a high backlog that the next message must not join, or one whose low is nil. It
 // sets p.crowded. The reader of a consumer must go on, because its acknowledgements make room.
-func (p *Publisher) pileAhead(properties []byte) pile {
+func (p *Publisher) backlogAhead(properties []byte) heldBacklog {
 	c := p.c
 	if p.crowded = false; !c.srv.crowded() || p.mode == ModeTx || c.names == &localNames {
-		return pile{}
+		return heldBacklog{}
 	}
-	own, some := c.srv.piles.get(c.VHost, c.atQuotas())
+	own, some := c.srv.heldBacklogs.get(c.VHost, c.atQuotas())
 	if p.crowded = some && !c.consumes(); !p.crowded {
-		return pile{}
+		return heldBacklog{}
 	}
 	if own.low != nil {
 		return own
@@ -164,11 +164,11 @@ func (p *Publisher) pileAhead(properties []byte) pile {
 	var view wire.PropertyView
 	vhost := c.Access.Routes()
 	if vhost == nil || wire.ScanProperties(properties, &view) != nil {
-		return pile{}
+		return heldBacklog{}
 	}
 	x := vhost.Exchange(p.route.exchange)
 	if x == nil {
-		return pile{}
+		return heldBacklog{}
 	}
 	targets, _ := vhost.RouteMessage(nil, x, &exchange.Message{Key: p.route.parsed.RoutingKey, Headers: view.Headers,
 		CorrelationID: view.CorrelationID, MessageID: view.MessageID, Timestamp: view.Timestamp, Envelope: p.envelope})
@@ -176,30 +176,30 @@ func (p *Publisher) pileAhead(properties []byte) pile {
 		if q == nil || !q.BlocksPublishers() {
 			continue
 		}
-		if at, _ := c.srv.piles.get(c.VHost, obstacle{queue: q.Def.ID}); at.low != nil && c.Access.CheckPublish(p.route.exchange) == nil {
+		if at, _ := c.srv.heldBacklogs.get(c.VHost, bottleneck{queue: q.Def.ID}); at.low != nil && c.Access.CheckPublish(p.route.exchange) == nil {
 			at.hold = holdAt(q)
 			return at
 		}
 	}
-	return pile{}
+	return heldBacklog{}
 }
 
-// awaitPiles stops the reader while pileAhead finds a pile. It returns ErrEnding if the connection
+// awaitBacklogs stops the reader while backlogAhead finds a backlog. It returns ErrEnding if the connection
 // ends first.
-func (p *Publisher) awaitPiles(properties []byte) error {
-	if p.pileAhead(properties).low == nil {
+func (p *Publisher) awaitBacklogs(properties []byte) error {
+	if p.backlogAhead(properties).low == nil {
 		return nil
 	}
 	p.waiting()
 	p.c.Suspend()
 	defer p.c.Resume()
 	defer p.c.ensurePublishBuffer().setAside()()
-	return p.c.awaitPile(func() pile { return p.pileAhead(properties) })
+	return p.c.awaitBacklog(func() heldBacklog { return p.backlogAhead(properties) })
 }
 
-// awaitPile waits while ahead finds a pile. What the connection has reserved joins no pile meanwhile,
+// awaitBacklog waits while ahead finds a backlog. What the connection has reserved joins no backlog meanwhile,
 // or it could wait for itself.
-func (c *Conn) awaitPile(ahead func() pile) error {
+func (c *Conn) awaitBacklog(ahead func() heldBacklog) error {
 	at := ahead()
 	if at.low == nil {
 		return nil
@@ -260,7 +260,7 @@ func (h *publishBuffer) drain() {
 }
 
 // linger lasts while a connection that has ended has messages. They pass quotas and full queues if
-// the node stops or is drained, if the cluster stops serving, or if they are too small for awaitPile
+// the node stops or is drained, if the cluster stops serving, or if they are too small for awaitBacklog
 // and the whole share is used up.
 func (h *publishBuffer) linger(stopping <-chan struct{}) {
 	srv := h.c.srv
@@ -271,9 +271,9 @@ func (h *publishBuffer) linger(stopping <-chan struct{}) {
 	for s := h.state(); h.weight.Load() > 0 && !h.isForced() && serving(); s = h.state() {
 		at := h.c.atQuotas()
 		if s.queueID != 0 {
-			at = obstacle{queue: s.queueID}
+			at = bottleneck{queue: s.queueID}
 		}
-		h.pileUp(at, closedWeight)
+		h.addBacklog(at, closedWeight)
 		select {
 		case <-s.progress:
 		case <-time.After(recheck):
@@ -281,13 +281,13 @@ func (h *publishBuffer) linger(stopping <-chan struct{}) {
 			h.force()
 		case <-detached:
 			detached = nil
-			// Enough must stay behind for awaitPiles to go on stopping other clients.
+			// Enough must stay behind for awaitBacklogs to go on stopping other clients.
 			own := h.weight.Load() + closedWeight
-			if p, _ := srv.piles.get(h.c.VHost, at); p.weight-own > highPile && own <= highPile && srv.held()-own > srv.opts.Budget.Share(budget.Held) {
+			if p, _ := srv.heldBacklogs.get(h.c.VHost, at); p.weight-own > largeBacklog && own <= largeBacklog && srv.held()-own > srv.opts.Budget.Share(budget.Held) {
 				h.force()
 			}
 		}
-		h.pileUp(at, -closedWeight)
+		h.addBacklog(at, -closedWeight)
 	}
 	h.force()
 	h.awaitDisks(stopping)
