@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
-// deletedCounts has the messages of the queues that a proposal deletes, by queue ID. The proposal's context
-// takes it to auditProposal. The counts are immutable.
+// deletedCounts has the messages of the queues that a proposal deletes, by queue ID. The proposal's
+// context takes it to auditProposal. The counts are immutable.
 type deletedCounts map[uint64]*audit.Count
 
 type deletedCountsKey struct{}

@@ -150,8 +150,8 @@ type Options struct {
 	// Opened receives the Broker before it joins the cluster, for callers that need the cluster's
 	// ID during Open. May be nil.
 	Opened func(*Broker)
-	// BeforeQueues is called when the metadata is current and can be changed. No queue runs until it returns,
-	// and so no timer does. May be nil.
+	// BeforeQueues is called when the metadata is current and can be changed. No queue runs until
+	// it returns, and so no timer does. May be nil.
 	BeforeQueues func(context.Context, *Broker)
 	// LogExchange, if not nil, publishes the log as messages. The Broker starts and stops it.
 	LogExchange *events.Log

@@ -17,8 +17,8 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck, CreditSource
-// and Stream; its methods are for the queue and the outbox.
+// Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck,
+// CreditSource and Stream; its methods are for the queue and the outbox.
 type Consumer struct {
 	queue.Consumer
 	CreditSource CreditSource // see Subscription

@@ -6,8 +6,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 )
 
-// CreditSource is the credit of a consumer whose client grants each delivery, as on a link of AMQP 1.0.
-// Unlike a prefetch limit, it does not come back with a settlement. The protocol calls
+// CreditSource is the credit of a consumer whose client grants each delivery, as on a link of AMQP
+// 1.0. Unlike a prefetch limit, it does not come back with a settlement. The protocol calls
 // Deliveries.Wake after every change. Queues call the methods with the outbox unlocked.
 type CreditSource interface {
 	// Reserve sets aside credit for up to n deliveries and returns their number. Sender.Send or
@@ -58,7 +58,7 @@ func (c *Consumer) pending() (bool, error) {
 	return a.More, err
 }
 
-// Withdraw is Cancel for the consumer behind a gate, and also requeues its unsettled deliveries.
+// Withdraw is Cancel for the consumer that g paces, and also requeues its unsettled deliveries.
 func (d *Deliveries) Withdraw(tag string, g CreditSource) {
 	d.Cancel(tag)
 	d.mu.Lock()

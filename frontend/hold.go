@@ -18,14 +18,15 @@ import (
 const (
 	// recheck is how often a waiting goroutine looks for changes that nothing signals.
 	recheck = time.Second
-	// heldPushOverhead is about how many bytes a held push, or a block in it, needs beside its records.
+	// heldPushOverhead is about how many bytes a heldPush, or a block in it, needs beside its
+	// records.
 	heldPushOverhead = 256
 )
 
 // publishBuffer keeps a connection's messages while a quota, a full queue or a nearly full disk holds
-// them back. They pass the quotas and the disks in one line, and then wait in a queue buffer if their queue
-// blocks publishers. A connection gets a publishBuffer when it first meets any of these, and a
-// goroutine runs only while something waits.
+// them back. They pass the quotas and the disks in one line, and then wait in a queue buffer if
+// their queue blocks publishers. A connection gets a publishBuffer when it first meets any of
+// these, and a goroutine runs only while something waits.
 type publishBuffer struct {
 	c      *Conn
 	weight atomic.Int64  // bytes of memory in line and queue buffers; changed under mu
@@ -41,7 +42,7 @@ type publishBuffer struct {
 	detach   func()               // closes detached
 	behind   atomic.Pointer[Hold] // set during Conn.awaitBacklog
 
-	// order is held while held pushes leave the line, and guards these. It is the first lock taken.
+	// order is held while pushes leave the line, and guards these. It is the first lock taken.
 	order   sync.Mutex
 	line    []*heldPush
 	client  quota.Client
@@ -71,7 +72,7 @@ type heldBy struct {
 type heldPush struct {
 	quota.Load
 	from       *Publisher
-	batch      *queue.Batch // counted down when the held push leaves the line; may be nil
+	batch      *queue.Batch // counted down when the push leaves the line; may be nil
 	blocks     []heldBlock
 	worker     bool // it is a transaction with settlements
 	weight     int  // without that of blocks
@@ -111,8 +112,8 @@ func (p *Publisher) SliceFull() bool {
 	return p.slice.Messages != 0 && (p.gathered >= uint64(p.slice.Messages) || max(p.bodies, uint64(p.bytes)) >= uint64(p.slice.Bytes))
 }
 
-// newHeldPush returns a held push for the messages since the last push, or nil if nothing can hold them
-// back. Its blocks will have about size bytes.
+// newHeldPush returns a heldPush for the messages since the last push, or nil if nothing can hold
+// them back. Its blocks will have about size bytes.
 func (p *Publisher) newHeldPush(size int) *heldPush {
 	if p.gathered == 0 && len(p.pending) == 0 {
 		return nil
@@ -213,7 +214,7 @@ func (k *heldPush) submit(batch *queue.Batch) {
 	}
 }
 
-// advance passes on the first held push of the line, or returns what it waits for. order is held.
+// advance passes on the first push of the line, or returns what it waits for. order is held.
 func (h *publishBuffer) advance() (w quota.Wait) {
 	k := h.line[0]
 	if h.isForced() {

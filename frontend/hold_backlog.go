@@ -12,8 +12,8 @@ import (
 )
 
 // A bound for each connection does not bound a node: clients can be many, and can close and connect
-// again. So the node also sums up what waits at each bottleneck. While it is crowded, a message for a
-// high backlog stays in its socket, and other messages pass.
+// again. So the node also sums up what waits at each bottleneck. While it is crowded, a message for
+// a large backlog stays in its socket, and other messages pass.
 
 const (
 	// largeBacklog is the weight that may wait at one bottleneck however crowded the node is.
@@ -22,7 +22,8 @@ const (
 	closedWeight = 32 << 10
 )
 
-// bottleneck is what messages wait for in a vhost: the quotas that apply to a user, or else a queue.
+// bottleneck is what messages wait for in a vhost: the quotas that apply to a user, or else a
+// queue.
 type bottleneck struct {
 	user  string // auth.Identity.Key
 	queue uint64
@@ -117,8 +118,8 @@ func (s *Server) held() int64 { return s.opts.Budget.Used(budget.Held) + s.opts.
 // crowded reports whether the node has used up the share of connections that do not consume.
 func (s *Server) crowded() bool { return s.held() >= s.opts.Budget.Share(budget.Held)/2 }
 
-// ownBacklog is backlogAhead for a reservation whose queues are not known: it goes by the user. A client
-// that holds deliveries is stopped last, because its acknowledgements make room.
+// ownBacklog is backlogAhead for a reservation whose queues are not known: it goes by the user. A
+// client that holds deliveries is stopped last, because its acknowledgements make room.
 func (c *Conn) ownBacklog() heldBacklog {
 	if !c.srv.crowded() {
 		return heldBacklog{}
@@ -147,8 +148,9 @@ func (c *Conn) consumes() bool {
 	return c.anyDeliveries(func(d *Deliveries) bool { return len(d.consumers) > 0 || d.tally.unacked > 0 })
 }
 
-// backlogAhead returns a high backlog that the next message must not join, or one whose low is nil. It
-// sets p.crowded. The reader of a consumer must go on, because its acknowledgements make room.
+// backlogAhead returns a large backlog that the next message must not join, or one whose low is
+// nil. It sets p.crowded. The reader of a consumer must go on, because its acknowledgements make
+// room.
 func (p *Publisher) backlogAhead(properties []byte) heldBacklog {
 	c := p.c
 	if p.crowded = false; !c.srv.crowded() || p.mode == ModeTx || c.names == &localNames {
@@ -184,8 +186,8 @@ func (p *Publisher) backlogAhead(properties []byte) heldBacklog {
 	return heldBacklog{}
 }
 
-// awaitBacklogs stops the reader while backlogAhead finds a backlog. It returns ErrEnding if the connection
-// ends first.
+// awaitBacklogs stops the reader while backlogAhead finds a backlog. It returns ErrEnding if the
+// connection ends first.
 func (p *Publisher) awaitBacklogs(properties []byte) error {
 	if p.backlogAhead(properties).low == nil {
 		return nil
@@ -197,8 +199,8 @@ func (p *Publisher) awaitBacklogs(properties []byte) error {
 	return p.c.awaitBacklog(func() heldBacklog { return p.backlogAhead(properties) })
 }
 
-// awaitBacklog waits while ahead finds a backlog. What the connection has reserved joins no backlog meanwhile,
-// or it could wait for itself.
+// awaitBacklog waits while ahead finds a backlog. What the connection has reserved joins no backlog
+// meanwhile, or it could wait for itself.
 func (c *Conn) awaitBacklog(ahead func() heldBacklog) error {
 	at := ahead()
 	if at.low == nil {
@@ -260,8 +262,8 @@ func (h *publishBuffer) drain() {
 }
 
 // linger lasts while a connection that has ended has messages. They pass quotas and full queues if
-// the node stops or is drained, if the cluster stops serving, or if they are too small for awaitBacklog
-// and the whole share is used up.
+// the node stops or is drained, if the cluster stops serving, or if they are too small for
+// awaitBacklog and the whole share is used up.
 func (h *publishBuffer) linger(stopping <-chan struct{}) {
 	srv := h.c.srv
 	srv.opts.Budget.Count(budget.Held, closedWeight)

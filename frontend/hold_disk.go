@@ -35,8 +35,8 @@ func (b heldBlock) demand() diskroom.Demand {
 	return d
 }
 
-// sequencerFlow is the queue.Flow of a block for a sequencer. It keeps the room for the copies that the
-// sequencer makes until those have arrived.
+// sequencerFlow is the queue.Flow of a block for a sequencer. It keeps the room for the copies that
+// the sequencer makes until those have arrived.
 type sequencerFlow struct {
 	*flow
 	diskroom.Demand

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// A queue buffer asks for room for twice as many messages as it got last time, within these bounds.
+	// A queue buffer asks for room for twice as many messages as it got last time, within these
+	// bounds.
 	minRequest, maxRequest = 64, 4096
 	// maxRoomCalls bounds a node's requests that wait at leaders, so that they leave the links between
 	// nodes enough calls for other work. One vhost gets half of them.
@@ -232,8 +233,8 @@ func cutFront(p *queue.Publication, n int) *queue.Publication {
 	return front
 }
 
-// roomLocks lets the queue buffers of a node wait at a full queue's leader one at a time, in turn. A full
-// queue then costs the same however many publishers it holds back.
+// roomLocks lets the queue buffers of a node wait at a full queue's leader one at a time, in turn.
+// A full queue then costs the same however many publishers it holds back.
 type roomLocks struct {
 	mu    sync.Mutex
 	locks map[roomLockKey]*roomLock
@@ -245,6 +246,7 @@ type roomLockKey struct {
 	worker bool
 }
 
+// roomLock orders the requests for room in one queue.
 type roomLock struct {
 	turn  chan struct{} // a mutex that is granted in order
 	users int

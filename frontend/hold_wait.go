@@ -96,8 +96,8 @@ func (h *publishBuffer) awaitWeight(limit func(holdState) int64) {
 	}
 }
 
-// awaitQueueBuffers lets messages reach queues that are not full before the client's next request. It also
-// bounds what a single read can add to the weight, by fanning out.
+// awaitQueueBuffers lets messages reach queues that are not full before the client's next request.
+// It also bounds what a single read can add to the weight, by fanning out.
 func (h *publishBuffer) awaitQueueBuffers(p *Publisher) {
 	s, most := h.state(), 2*int64(max(h.c.opts.InflightBytes, blockedAhead))
 	if !s.asking && h.weight.Load() <= most {

@@ -3,8 +3,8 @@
 // gracefully. The package also raises the memory and disk alarms, and carries out an operator's
 // commands to stop, reset or join, which replace one Node with another in the same process.
 //
-// A node learns whether its cluster is a primary or a standby before it acts. All that it does unasked
-// passes the startup in startup.go: timers, links, and what its configuration declares.
+// A node learns whether its cluster is a primary or a standby before it acts. Its timers, links
+// and configured declarations wait for that (startup.go).
 //
 // cmd/brokerd and tests call it. No message passes through it.
 package node

@@ -13,8 +13,8 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 )
 
-// startup holds back what a node does unasked until it knows its cluster's role. A start passes it in
-// three steps:
+// startup delays a node's timers, links and configured declarations until the node knows its
+// cluster's role. It has three steps:
 //
 //  1. learnRole, before any queue runs. The queues then start with the role, and run timers only if
 //     the cluster serves.
@@ -40,9 +40,9 @@ const (
 	provisionPause = 30 * time.Second
 )
 
-// learnRole implements cluster.Options.BeforeQueues. The metadata of a primary does not show that its standby
-// was promoted meanwhile. The answer needs no valid password or certificate. Without one the primary
-// goes on: it never depends on its standby.
+// learnRole implements cluster.Options.BeforeQueues. The metadata of a primary does not show that
+// its standby was promoted meanwhile. The answer needs no valid password or certificate. Without
+// one the primary goes on: it never depends on its standby.
 func (g *startup) learnRole(ctx context.Context, b *cluster.Broker) {
 	n := g.node
 	n.openLinks(b)

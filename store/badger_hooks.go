@@ -35,9 +35,9 @@ const (
 	// it; see compactor.leftovers.
 	lineNotDeleted = "while deleting file: %s, err: %v"
 	// lineTableBuilt precedes the creation of each table of a compaction, unless it has no keys.
-	// linePartBuilt follows the last table of one part of a compaction. The guard needs both, because
-	// levelsController.subcompact defers Done(err) while err is still nil: it drops the error of
-	// CreateTable, and the keys of that table with it.
+	// linePartBuilt follows the last table of one part of a compaction. The guard needs both,
+	// because levelsController.subcompact defers Done(err) while err is still nil: it drops the
+	// error of CreateTable, and the keys of that table with it.
 	lineTableBuilt = "[%d] LOG Compact. Added %d keys. Skipped %d keys. Iteration took: %v"
 	linePartBuilt  = "Discard stats: %v"
 )

@@ -91,8 +91,8 @@ func TestHookForUndeletedLog(t *testing.T) {
 	checkGoesOn(t, h.Store, h.stored)
 }
 
-// TestHooksOfCompaction requires that the guard shuts for the table of a compaction, and opens after
-// the sync of that table and no other.
+// TestHooksOfCompaction requires that the guard shuts for the table of a compaction, and opens
+// after the sync of that table and no other.
 func TestHooksOfCompaction(t *testing.T) {
 	t.Parallel()
 	var shut atomic.Bool

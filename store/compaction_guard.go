@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// compactionGuard keeps a compaction from losing keys. If Badger cannot create or sync one of the new tables,
-// it ignores the error and deletes the old tables anyway.
+// compactionGuard keeps a compaction from losing keys. If Badger cannot create or sync one of the
+// new tables, it ignores the error and deletes the old tables anyway.
 //
 // It does give up a compaction if it cannot open its directory afterwards, to sync it. So Badger
-// knows that directory as "guard/..", and the empty subdirectory exists only while every table that
+// knows that directory as "gate/..", and the empty subdirectory exists only while every table that
 // the compaction has begun is whole and durable. Badger cleans all other paths, which removes the
 // detour. badger_hooks.go tells the guard what a compaction does.
 type compactionGuard struct {
@@ -31,6 +31,7 @@ type compactionGuard struct {
 	files []*os.File
 }
 
+// guardDirName is that subdirectory. Existing data directories have it under this name.
 const guardDirName = "gate"
 
 // dir returns the store's directory as Badger knows it.

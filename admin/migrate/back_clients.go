@@ -11,7 +11,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// consumerUsage are what the connected consumers do, and no definition shows.
+// consumerUsage lists the features that the connected consumers use, which no definition shows.
 type consumerUsage struct {
 	consumers []*adminv1.Consumer
 	// globalPrefetch holds the queues with a consumer whose channel has a global prefetch, and its user.

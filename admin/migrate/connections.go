@@ -21,7 +21,7 @@ import (
 const (
 	// pairsPerConn bounds the pairs that share a connection, and so hold each other up.
 	pairsPerConn = 100
-	// maxSpills bounds the further connections of a connection key. A pair may hold two of a connection key's channels.
+	// maxSpills bounds the further connections with one key. A pair may hold two channels on them.
 	maxSpills = 2 * pairsPerConn
 	// A call that has waited for callPatience behind another one, which may concern a queue whose node
 	// has just failed, tries the next of callSpills further connections.
@@ -40,7 +40,7 @@ type connKey struct {
 	queue  string // of the only pair that uses it, or empty; see readingConnKey
 	// streamPort is that of a connection of the stream protocol, and otherwise 0.
 	streamPort int
-	spill      int // counts the connections of the connection key that were full or busy
+	spill      int // counts the connections with this key that were full or busy
 }
 
 // use separates traffic that could block other traffic. RabbitMQ stops reading a publishing
@@ -58,7 +58,7 @@ const (
 type pool struct {
 	service   *Service
 	spec      *spec
-	slots     sync.Map // connection key to *slot
+	slots     sync.Map // connKey to *slot
 	addresses sync.Map // this end's addresses of the connections
 	// preferred is the index of the address of RabbitMQ that was last reached; see dial.
 	preferred atomic.Int32
@@ -81,7 +81,7 @@ func (p *pool) slot(l connKey) *slot {
 	return found.(*slot)
 }
 
-// with calls f with the first connection of the connection key that has a channel left for it.
+// with calls f with the first connection with the key l that has a channel left for it.
 func with[T any](ctx context.Context, p *pool, l connKey, f func(link.Conn) (T, error)) (result T, _ error) {
 	for ; ; l.spill++ {
 		c, err := p.get(ctx, l)

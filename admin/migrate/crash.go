@@ -215,8 +215,8 @@ func (t *transfer) awaitCount(ctx context.Context, met func(counts) bool) counts
 	}
 }
 
-// readingConnKey returns the connection for a consumer of q. A crash ends all consumers of a connection,
-// so a pair has its own if it has met one, or if one could cost it messages.
+// readingConnKey returns the connection for a consumer of q. A crash ends all consumers of a
+// connection, so a pair has its own if it has met one, or if one could cost it messages.
 func (p *pair) readingConnKey(in connKey, q *queueInfo) connKey {
 	in.use = consuming
 	if in.side == here || !native10(p.r.spec.Version) {

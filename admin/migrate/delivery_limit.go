@@ -30,7 +30,7 @@ type tally struct {
 
 func (t tally) covers(other tally) bool { return t.most >= other.most && t.futile >= other.futile }
 
-// limitUse is a pair's use of a delivery limit.
+// limitUse estimates how much of RabbitMQ's delivery limit a pair's failed readings have used.
 type limitUse struct {
 	tally
 	reserved tally // what holds if the node is killed now; zero unless the pair reads
@@ -153,7 +153,8 @@ func (r *runner) prepareTallies() map[*pair]tally {
 	return all
 }
 
-// reviewLimitUse looks for discarded messages in a new survey, and forgets the failures of an empty queue.
+// reviewLimitUse looks for discarded messages in a new survey, and forgets the failures of an empty
+// queue.
 func (r *runner) reviewLimitUse(p *pair) {
 	var discarded bool
 	p.change(func(s *pairState) {
@@ -199,8 +200,8 @@ func (w *limitUse) shrinkReserve(limit int64) {
 	}
 }
 
-// checkCount reports a loss at the end of the migration, which may come before reviewLimitUse trusts the
-// counts. The queue at RabbitMQ is empty.
+// checkCount reports a loss at the end of the migration, which may come before reviewLimitUse
+// trusts the counts. The queue at RabbitMQ is empty.
 func (p *pair) checkCount() {
 	if p.moved[there].Load() < p.look().limitUse.expected {
 		p.r.lose(lostToLimit(p.name))

@@ -32,11 +32,10 @@
 // fields from the other protocol, so a queue is read over that of its publishers (publishers.go), and
 // a message twice only if it is in doubt (reread.go). One that RabbitMQ fails to convert is read over
 // its own protocol (crash.go), and a stream over the stream protocol (stream_protocol.go). Each
-// return counts against a delivery limit there, so a transfer replaces worn messages with copies
-// (giveback.go), and stops before broken readings can cost a message (delivery_limit.go,
-// meter.go). The two
-// queues of an auto-delete pair go only together (autodelete.go, keeper.go). What cannot be carried
-// nevertheless is recorded, and makes a finish fail (losses.go).
+// return counts against a delivery limit there, so a transfer replaces often returned messages with
+// copies (giveback.go), and stops before broken readings can cost a message (delivery_limit.go,
+// meter.go). The two queues of an auto-delete pair go only together (autodelete.go, keeper.go).
+// What cannot be carried nevertheless is recorded, and makes a finish fail (losses.go).
 //
 // # The end
 //

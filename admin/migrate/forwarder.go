@@ -21,7 +21,8 @@ const (
 	headerUser     = "x-migration-user-id"
 )
 
-// forwarder is a consumer of one queue of a pair, and a publisher to the other. One goroutine uses it.
+// forwarder is a consumer of one queue of a pair, and a publisher to the other. One goroutine uses
+// it.
 type forwarder struct {
 	*pair
 	from        side

@@ -10,8 +10,8 @@ import (
 
 var errUnplaced = errors.New("messages could be neither moved nor replaced with copies")
 
-// meter is a source at RabbitMQ that keeps its pair's use of the delivery limit up to date. Only Cancel may be called
-// by another goroutine than that of the pair.
+// meter is a source at RabbitMQ that keeps its pair's limitUse up to date. Only Cancel may be
+// called by another goroutine than that of the pair.
 type meter struct {
 	link.Returner
 	pair    *pair
@@ -59,7 +59,7 @@ func (m *meter) Receive(ctx context.Context) ([]link.Message, error) {
 	return batch, err
 }
 
-// record changes the use of the delivery limit, and has it saved soon if the next job would assume too little.
+// record changes the limitUse, and has it saved soon if the next job would assume too little.
 func (m *meter) record(f func(*limitUse)) {
 	m.pair.change(func(s *pairState) {
 		f(&s.limitUse)

@@ -21,7 +21,7 @@ const (
 type pair struct {
 	r *runner
 	name
-	number int              // of its connections
+	number int              // see connKey.number
 	moved  [2]atomic.Uint64 // messages that have left each side
 
 	// The pair's goroutine owns these.
@@ -119,7 +119,7 @@ func (s *pairState) worked() bool {
 	return s.queues[there].worked || s.queues[here].worked || !s.polled[there].IsZero() || !s.polled[here].IsZero()
 }
 
-// moveDecision is a decision to move messages.
+// moveDecision says from which side a pair moves messages, and how.
 type moveDecision struct {
 	from side
 	// drain moves all messages. Otherwise the destination gets only a few windows ahead.

@@ -37,7 +37,7 @@ type runner struct {
 	moved     [2]atomic.Uint64       // messages that have left each side
 	drains    atomic.Int32           // transfers that no consumer waits for
 	losses    losses
-	unsaved   atomic.Bool   // a pair needs its use of the delivery limit in the metadata
+	unsaved   atomic.Bool   // a pair needs its limitUse in the metadata
 	extending tasks.Mutex   // guards extended, and is held while permissions change
 	extended  map[name]bool // see extendRights
 	workers   sync.WaitGroup
@@ -46,7 +46,7 @@ type runner struct {
 	surveyed   time.Time
 	failure    error // of the last survey
 	pairs      map[name]*pair
-	pairCounts map[string][]int   // the number of pairs on each connection key from 1, by vhost
+	pairCounts map[string][]int   // the number of pairs for each connKey.number from 1, by vhost
 	senders    map[string]*sender // by connection
 	seen       seen
 	failures   map[objectID]failure

@@ -67,7 +67,7 @@ type spec struct {
 	Accepted []objectID `json:",omitempty"` // sorted; see differenceID
 	accepts  bool       // the start accepts the differences that it finds
 
-	// Risks lets the transfers that have stopped at a delivery limit risk a message; see use of the delivery limit.
+	// Risks lets the transfers that have stopped at a delivery limit risk a message; see limitUse.
 	Risks bool `json:",omitempty"`
 
 	// These need meta.FeatureWayBack.

@@ -23,8 +23,8 @@ const (
 	windowsAhead = 4
 	// roomPause is the pause while these consumers catch up.
 	roomPause = 50 * time.Millisecond
-	// reviewPause is how often a busy transfer reviews its decision, and idlePause how often an idle
-	// one does.
+	// reviewPause is how often a busy transfer reviews its decision, and idlePause how often an
+	// idle one does.
 	reviewPause = 500 * time.Millisecond
 	idlePause   = 3 * time.Second
 	// maxDrains bounds the queues without consumers that are drained at a time.
@@ -42,7 +42,7 @@ type situation struct {
 	at        time.Time
 }
 
-// assess asks the queues and chooses a decision.
+// assess asks the queues and decides whether and how to move messages.
 func (p *pair) assess(ctx context.Context) (s situation, err error) {
 	s.pairState, s.moved, s.at = p.look(), p.moved[there].Load(), time.Now()
 	if !s.complete() {

@@ -51,7 +51,7 @@ func misfits(window, wanted, most int64) bool {
 	return 2*wanted <= window || wanted >= 2*window || (wanted == most && window < most)
 }
 
-// width returns the size of a window from the side that a decision leaves.
+// width returns the size of a window from the side from which messages move.
 func (p *pair) width(s *situation) int64 {
 	return p.sizeEstimates[s.from].width(s.queues[s.from], p.r.spec.Prefetch)
 }

@@ -16,9 +16,9 @@ func (t discardCount) plus(u discardCount) discardCount {
 	return discardCount{min(t.n+u.n, countless), t.upTo || u.upTo}
 }
 
-// orLost bounds the discard count of n messages of which each is either lost at once, or goes on to cost its
-// part of t. A later message never costs less than an earlier one, because queues only fill up. So
-// no mixture is worse than the worse of the two extremes.
+// orLost bounds the discard count of n messages of which each is either lost at once, or goes on to
+// cost its part of t. A later message never costs less than an earlier one, because queues only
+// fill up. So no mixture is worse than the worse of the two extremes.
 func (t discardCount) orLost(n uint64) discardCount { return discardsOf(max(t.n, n), false) }
 
 // letters are dead letters on their way.

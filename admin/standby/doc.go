@@ -30,9 +30,9 @@
 //
 // The follower removes only what the primary proves to have left (history.go). Any other copy is kept
 // (kept.go), and compared with its source (compare.go). It then waits for a hand-back (handback.go),
-// which sends messages as a rescue does (queue_sender.go, adopt.go). If the whole primary has gone back, all
-// copies are kept (wentback.go). Vhosts are matched by their origins (origin.go), and not by name.
-// The QoS 2 messages that waited for a lost queue are kept with it (stranded.go).
+// which sends messages as a rescue does (queue_sender.go, adopt.go). If the whole primary has gone
+// back, all copies are kept (wentback.go). Vhosts are matched by their origins (origin.go), and not
+// by name. The QoS 2 messages that waited for a lost queue are kept with it (stranded.go).
 //
 // # Roles
 //

@@ -18,8 +18,8 @@ type stalled string
 
 func (e stalled) Error() string { return string(e) }
 
-// queueSender reads queues of this cluster, and sends their messages to the primary, for a rescue or a
-// hand-back.
+// queueSender reads queues of this cluster, and sends their messages to the primary, for a rescue
+// or a hand-back.
 type queueSender struct {
 	reader
 	send    func(context.Context, *request) (*reply, error)

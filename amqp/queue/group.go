@@ -11,10 +11,11 @@ import (
 // groups is the index that a queue with Settings.Groups delivers from. The runner owns it.
 //
 // A cursor reads each subqueue once, and only while a consumer has room. It stops at a message
-// whose group admits that consumer, and lists the others in the ready lists of their groups. Every ready
-// message below the cursor is in a ready list or in changed, and ready lists are served before the cursor
-// moves. That keeps each group in order. A group is known only while it is blocked or has a ready list,
-// so the size of the index does not depend on the number of keys in the backlog.
+// whose group admits that consumer, and lists the others in the ready lists of their groups. Every
+// ready message below the cursor is in a ready list or in changed, and ready lists are served
+// before the cursor moves. That keeps each group in order. A group is known only while it is
+// blocked or has a ready list, so the size of the index does not depend on the number of keys in
+// the backlog.
 //
 // The index changes no ready range: a delivery sets memBlock.reclaimed, as a claim does. Expiry,
 // limits, purges, backups and moves therefore work as in any queue, and nothing about groups is

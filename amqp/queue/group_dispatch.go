@@ -130,8 +130,8 @@ func (gs *groups) assign(m *candidate, c, holder *Consumer) {
 	gs.hold(m.group, m.blk, m.index, holder)
 }
 
-// findFollowing advances m, which is not from a ready list, to the next record if c can have it in the
-// same piece.
+// findFollowing advances m, which is not from a ready list, to the next record if c can have it in
+// the same piece.
 func (gs *groups) findFollowing(c *Consumer, m *candidate) bool {
 	q, b, i := gs.q, m.blk, m.index+1
 	if b.base+uint64(i) >= m.end || !b.ready(i) || b.failures != nil || q.wasDelivered(b, i) != q.wasDelivered(b, i-1) {
@@ -275,8 +275,8 @@ func (l *subqueue) takeAt(c *Consumer, b *memBlock, i uint32, k, pos int) {
 	l.seen = min(l.seen, l.curOff)
 }
 
-// warmBlocks keeps the blocks in memory that ready lists have needed lately. Groups advance through a
-// backlog at different places, and must not pay a load for each message.
+// warmBlocks keeps the blocks in memory that ready lists have needed lately. Groups advance through
+// a backlog at different places, and must not pay a load for each message.
 type warmBlocks struct {
 	list  []*memBlock // oldest first; each has memBlock.warm set
 	bytes int64

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// readyList lists the ready messages of one group and subqueue that lie below the cursor. An entry may
-// be stale or repeated, so the runner checks a message before it delivers it. A ready list is not empty.
+// readyList holds the ready messages of one group and subqueue that lie below the cursor. An entry
+// may be stale or repeated, so the runner checks a message before it delivers it. No list is empty.
 type readyList struct {
 	group    *group
 	next     *readyList // of the same group
@@ -64,13 +64,15 @@ func (o *offsetList) pop() {
 	o.n, o.first, o.gaps = o.n-1, o.first+gap, o.gaps[size:]
 }
 
-// audience names the ready lists of a subqueue that one consumer may take from. A nil holder means any.
+// audience names the ready lists of a subqueue that one consumer may take from. A nil holder means
+// any.
 type audience struct {
 	holder   *Consumer
 	subqueue uint8
 }
 
-// readyListHeap is a min-heap of ready lists by head, so the group with the oldest message is served first.
+// readyListHeap is a min-heap of ready lists by head, so the group with the oldest message is
+// served first.
 type readyListHeap struct {
 	audience
 	readyLists []*readyList
@@ -108,8 +110,8 @@ func (h *readyListHeap) below(i int, offset uint64, limit int) int {
 	return n + h.below(2*i+2, offset, limit-n)
 }
 
-// list adds a ready message to its ready list. It reports whether the ready list is new. The caller must
-// schedule g unless the message lies behind others of the ready list.
+// list adds a ready message to its ready list. It reports whether the list is new. The caller must
+// schedule g unless the message lies behind others in the list.
 func (gs *groups) list(g *group, offset uint64) (created bool) {
 	n, subqueue := g.readyLists, uint8(offset>>subqueueShift)
 	for n != nil && n.subqueue != subqueue {
@@ -142,8 +144,8 @@ func (gs *groups) tally(n *readyList, sign int) {
 	gs.readyListBytes += sign * n.bytes()
 }
 
-// schedule follows a change of g. It puts the ready lists where the consumers that may take from them
-// look, and forgets g if nothing is left to remember.
+// schedule follows a change of g. It puts the ready lists where the consumers that may take from
+// them look, and forgets g if nothing is left to remember.
 func (gs *groups) schedule(g *group) {
 	for at := &g.readyLists; *at != nil; {
 		n := *at

@@ -7,8 +7,8 @@ import (
 
 // A message that is requeued to the back keeps its offset and is not written again. It gets a
 // backPlace, and becomes ready at its old position like any other. When take comes to it there, it
-// moves the message to subqueue.backList instead of delivering it. The next engine finds the places in
-// the log and does the same, so it needs no recovery step of its own.
+// moves the message to subqueue.backList instead of delivering it. The next engine finds the places
+// in the log and does the same, so it needs no recovery step of its own.
 
 // backPlace is the position of a message that was requeued to the back.
 type backPlace struct {

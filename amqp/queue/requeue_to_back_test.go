@@ -199,8 +199,8 @@ func TestRequeueToBackLoadsBlocksOnce(t *testing.T) {
 	}
 }
 
-// TestRequeueToBackCountsAsMemory follows the node's memory count through a requeue to the back, a failover,
-// a redelivery and a purge.
+// TestRequeueToBackCountsAsMemory follows the node's memory count through a requeue to the back, a
+// failover, a redelivery and a purge.
 func TestRequeueToBackCountsAsMemory(t *testing.T) {
 	t.Parallel()
 	const n = 500

@@ -28,8 +28,8 @@ type backlog struct {
 // subqueue 0. An offset has the number of the subqueue above subqueueShift and a serial number
 // below.
 //
-// The ready ranges are [curOff, next), requeued and backList. A message in them is ready unless it is
-// gone or in memBlock.reclaimed.
+// The ready ranges are [curOff, next), requeued and backList. A message in them is ready unless it
+// is gone or in memBlock.reclaimed.
 type subqueue struct {
 	q       *Queue
 	idx     index

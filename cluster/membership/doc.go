@@ -14,9 +14,10 @@
 //
 // # Who may be a member
 //
-// docs/data-directories.md has the rules. A process that has run beside the member whose place it claims is
-// marked in its data directory, and stays out (duplicate_node.go). Package cluster/network finds one with the
-// member's id. One with only its name is found when it asks to join (successor.go).
+// docs/data-directories.md has the rules. A process that has run beside the member whose place it
+// claims is marked in its data directory, and stays out (duplicate_node.go). Package
+// cluster/network finds one with the member's id. One with only its name is found when it asks to
+// join (successor.go).
 //
 // # Changing the metadata
 //

@@ -35,9 +35,10 @@
 // # What lasts
 //
 // [State.Lasts] says whether an object outlasts a restart, and whether an export, a backup, a standby
-// or a rejoin takes it along. All of them ask it, and so does the migration. Its table is in lifetime.go.
-// A new kind of object needs a [Class] there. A new kind or field also needs a row in TestWhatLasts,
-// which fails until it has a decision for each path, and which writes docs/reference/what-lasts.md.
+// or a rejoin takes it along. All of them ask it, and so does the migration. Its table is in
+// lifetime.go. A new kind of object needs a [Class] there. A new kind or field also needs a row in
+// TestWhatLasts, which fails until it has a decision for each path, and which writes
+// docs/reference/what-lasts.md.
 //
 // # Elections
 //

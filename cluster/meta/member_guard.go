@@ -59,5 +59,5 @@ var (
 	errUncompared = errors.New("this member keeps its state, because the leader may have another history")
 )
 
-// barred returns why the member must not stand for election, nil if it may.
+// barred returns why the member must not stand for election, or nil if it may.
 func (g memberGuard) barred() error { return cmp.Or(g.fsm.failure(), g.fence.Err(), g.fork.Err()) }

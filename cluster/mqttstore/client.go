@@ -35,8 +35,8 @@ type Stores interface {
 }
 
 // Client is a node's access to all stores. The operations on one vhost take effect in the order of
-// the calls, unless they are independent (pipeline.go), and are answered once committed. After an error
-// other than a Refusal, the effect is unknown.
+// the calls, unless they are independent (pipeline.go), and are answered once committed. After an
+// error other than a Refusal, the effect is unknown.
 type Client struct {
 	stores Stores
 	clock  *clock.Clock

@@ -173,8 +173,8 @@ func (e *Engine) advance(target uint64, done int) []batchPart {
 	return l.batchParts[:n]
 }
 
-// deliver sends batch parts until their target has at least the first, or is deleted. It returns how
-// many are done, which means nothing if the engine has stopped. For patience, see firstTries.
+// deliver sends batch parts until their target has at least the first, or is deleted. It returns
+// how many are done, which means nothing if the engine has stopped. For patience, see firstTries.
 func (e *Engine) deliver(target uint64, round []batchPart, patience *int) (done int) {
 	if !tasks.Await(round[len(round)-1].committed, e.ctx.Done()) {
 		return 0
@@ -290,8 +290,8 @@ func (e *Engine) publications(to *routing.Queue, round []batchPart) (list []*que
 	return list
 }
 
-// resend accepts the batch parts again under new numbers, for a queue that has them only in memory. The
-// queue may then deliver them twice, but does not lose them with its node.
+// resend accepts the batch parts again under new numbers, for a queue that has them only in memory.
+// The queue may then deliver them twice, but does not lose them with its node.
 func (e *Engine) resend(to *routing.Queue, round []batchPart) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 // tapped is the target that stands for all clean sessions. Their routing.Queue has this ID.
 const tapped = 0
 
-// sendTapped passes batch parts to the nodes whose clean sessions subscribe to them now. Those refuse
-// nothing, and recognize repetitions by their stamps.
+// sendTapped passes batch parts to the nodes whose clean sessions subscribe to them now. Those
+// refuse nothing, and recognize repetitions by their stamps.
 func (e *Engine) sendTapped(round []batchPart) {
 	v := e.opts.Routes()
 	var out republish.Outgoing

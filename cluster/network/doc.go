@@ -47,9 +47,9 @@
 // # Second processes
 //
 // A node talks to one process of each other node. It refuses a second one while the first answers,
-// and that one then stays out for good ([Network.StayOut], duplicate_node.go). A starting process that
-// can call but cannot be called keeps nobody out, and cannot be elected (callback.go). A node that has
-// merely got a member's address is not invited to its cluster ([Network.Inviters]).
+// and that one then stays out for good ([Network.StayOut], duplicate_node.go). A starting process
+// that can call but cannot be called keeps nobody out, and cannot be elected (callback.go). A node
+// that has merely got a member's address is not invited to its cluster ([Network.Inviters]).
 //
 // # Limits
 //

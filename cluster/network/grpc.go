@@ -168,7 +168,8 @@ func (n *Network) Conn(node string) (*grpc.ClientConn, error) {
 				return nil, err
 			}
 			l.conn.Store(c)
-			// Any other process of that node must dial again, and is then judged; see duplicate_node.go.
+			// Any other process of that node must dial again, and is then judged; see
+			// duplicate_node.go.
 			n.killIf(func(other *conn) bool { return other.peer.Node == node && other.run != c.run })
 			return c, nil
 		}),

@@ -76,7 +76,8 @@ type streamBacklog struct {
 	restarted bool // for the next header
 }
 
-// backlog holds the entries that wait in a Writer. When it is full, its largest stream loses.
+// backlog holds the entries that wait in a Writer. When it is full, it drops from the largest
+// streamBacklog.
 type backlog struct {
 	limit, batchLen int // in bytes
 	streamOf        func(tenant string) string
@@ -88,7 +89,7 @@ type backlog struct {
 	dropped        uint64 // entries
 }
 
-// forTenant returns the stream for a tenant. The caller must open a batch in a new one.
+// forTenant returns the backlog of a tenant's stream. The caller must open a batch in a new one.
 func (q *backlog) forTenant(tenant string) *streamBacklog {
 	if l := q.known[tenant]; l != nil {
 		return l
@@ -155,8 +156,8 @@ func (q *backlog) evict(l *streamBacklog) {
 	}
 }
 
-// take removes the oldest batch of each stream, and completes h for it. behind means that a full batch
-// still waits.
+// take removes the oldest batch of each stream, and completes h for it. behind means that a full
+// batch still waits.
 func (q *backlog) take(h header) (taken []*record, behind bool) {
 	q.known = nil
 	for name, l := range q.streamBacklogs {

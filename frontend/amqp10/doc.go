@@ -4,7 +4,7 @@
 //	AMQP 1.0               package frontend
 //	session                Channel; a delivery id is its tag minus one
 //	link from the client   Publisher (type inbound)
-//	link to the client     Consumer behind a CreditSource (type outbound)
+//	link to the client     Consumer with a CreditSource (type outbound)
 //	transaction            a Publisher in ModeTx, which also holds the settlements
 //
 // The server uses the client's channel numbers and link handles for its own frames. Package convert

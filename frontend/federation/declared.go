@@ -7,8 +7,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// IsOwn reports whether a queue or an exchange with these arguments is a buffer, a mirror exchange or a detour.
-// The link that has declared it may run in another cluster, or in RabbitMQ.
+// IsOwn reports whether a queue or an exchange with these arguments is a buffer, a mirror exchange
+// or a detour. The link that has declared it may run in another cluster, or in RabbitMQ.
 func IsOwn(arguments []byte) bool {
 	if !bytes.Contains(arguments, []byte(purpose.Name)) {
 		return false

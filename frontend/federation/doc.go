@@ -9,7 +9,7 @@
 // An exchange link copies messages. It declares a buffer queue upstream, and mirrors the bindings
 // of the downstream exchange there, so that only wanted messages travel:
 //
-//	upstream exchange -> mirrored bindings -> mirror exchange exchange -> buffer queue ~~> downstream exchange
+//	upstream exchange -> mirrored bindings -> mirror exchange -> buffer queue ~~> downstream exchange
 //
 // Messages and mirrored bindings list the brokers that they have passed, which bounds their hops
 // and ends loops; see exchange.Site.

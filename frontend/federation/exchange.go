@@ -97,9 +97,9 @@ func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue strin
 
 const cleanUpTimeout = 5 * time.Second
 
-// cleanUp deletes the buffer, and with it the mirror exchange, once no link will read it again. The buffer
-// outlives restarts, moves and failures. If the link continues under another address or cluster
-// name, its backlog is still wanted, so the buffer is deleted only if it is empty.
+// cleanUp deletes the buffer, and with it the mirror exchange, once no link will read it again. The
+// buffer outlives restarts, moves and failures. If the link continues under another address or
+// cluster name, its backlog is still wanted, so the buffer is deleted only if it is empty.
 func (l exchangeLink) cleanUp(ctx context.Context, s *session) error {
 	if s.keepBuffer {
 		return nil

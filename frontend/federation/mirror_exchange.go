@@ -39,8 +39,9 @@ type mirrorExchange struct {
 // binding is what matters upstream of a local binding. Many destinations may share it.
 type binding struct{ key, arguments string }
 
-// switchMirrorExchanges builds a new mirror exchange with the current bindings, and then deletes the previous one. AMQP
-// cannot list bindings, so this is the only way to shed stale ones without missing a message.
+// switchMirrorExchanges builds a new mirror exchange with the current bindings, and then deletes
+// the previous one. AMQP cannot list bindings, so this is the only way to shed stale ones without
+// missing a message.
 func (l exchangeLink) switchMirrorExchanges(ctx context.Context, s *session) (*mirrorExchange, error) {
 	named := func(suffix string) *mirrorExchange {
 		return &mirrorExchange{link: l, s: s, name: l.buffer(s) + suffix, suffix: suffix}

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// failureHistory is what a job remembers of its failures at another broker, from one attempt to the next.
+// failureHistory is what a job remembers of its failures at another broker, from one attempt to the
+// next.
 type failureHistory struct {
 	crashed bool // see Subscription.afterCrash
 	detour  bool // the next source is a detour

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// pollBarrier blocks goroutines until the Go runtime has polled the network, which makes every goroutine
-// with pending input runnable. A goroutine writes to a pipe and then parks until it is readable;
-// only a poll can wake it.
+// pollBarrier blocks goroutines until the Go runtime has polled the network, which makes every
+// goroutine with pending input runnable. A goroutine writes to a pipe and then parks until it is
+// readable; only a poll can wake it.
 type pollBarrier struct {
 	open func() (loop, error)
 

@@ -54,8 +54,8 @@ type absence struct {
 	age       time.Duration   // since a link last left something here
 }
 
-// consumerTraits is what a consumer keeps from link to link. Consumers of different channels can be alike,
-// and then differ only in whether they are active.
+// consumerTraits is what a consumer keeps from link to link. Consumers of different channels can be
+// alike, and then differ only in whether they are active.
 type consumerTraits struct {
 	tag              string
 	priority         int32
@@ -229,8 +229,8 @@ func (n *absentNode) end(e *queue.Queue) {
 	}
 }
 
-// reattach runs step, with absentNode.mu held, if the link's node has an absence at h. The absence ends
-// if step returns true. A late call of an ended link finds none.
+// reattach runs step, with absentNode.mu held, if the link's node has an absence at h. The absence
+// ends if step returns true. A late call of an ended link finds none.
 func (s *serverLink) reattach(h queue.Handle, step func(*absence) (complete bool)) (found bool) {
 	n, e := s.absentNode, classic(h)
 	if e == nil {

@@ -144,7 +144,7 @@ func (v *Service) Left(id uint64, e *queue.Queue) {
 	}
 }
 
-// absentNode returns the absentNode of a node, creating it if needed.
+// absentNode returns the record of what a node has left here, creating it if needed.
 func (v *Service) absentNode(node string) *absentNode {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -42,6 +42,7 @@ type Change struct {
 	Abridged bool
 }
 
+// listKey identifies the list of one kind of change in one vhost.
 type listKey struct {
 	vhost string
 	kind  Kind
