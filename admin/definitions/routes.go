@@ -56,9 +56,6 @@ func (p *parser) route(f *fields) {
 	}
 }
 
-// HasRoutes reports whether [Definitions.CheckRoutes] has anything to verify.
-func (d *Definitions) HasRoutes() bool { return len(d.routes) > 0 }
-
 // CheckRoutes verifies the expected routes in after, the state as it is once d is applied. The error
 // is an [Errors]. What the broker has made for a link, a session or a client is left out, so that the
 // result does not depend on who is connected.
