@@ -1,7 +1,9 @@
 package upgrade
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +15,12 @@ import (
 
 func TestManualListsChanges(t *testing.T) {
 	text := "| change | release | new behaviour | also adopted by |\n| --- | --- | --- | --- |\n"
+	var rows []*Row
 	for _, row := range All() {
+		rows = append(rows, row)
+	}
+	slices.SortStableFunc(rows, func(a, b *Row) int { return cmp.Compare(b.Release, a.Release) }) // newest first
+	for _, row := range rows {
 		also := ""
 		if row.Setting != "" {
 			also = "`" + row.Setting + "`"
