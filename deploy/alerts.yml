@@ -33,7 +33,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} knows of no leader of the metadata"
-          description: "Nothing can be declared, bound or deleted; messages go on. Start the nodes that are down, or mend the network. If a majority is lost for ever: brokerd recover."
+          description: "Nothing can be declared, bound or deleted; messages go on. Start the nodes that are down, or mend the network. If a majority is lost for ever: brokerd recover, or in RabbitMQ mode rabbitmq-server recover."
       - alert: BrokerdQuorumQueuesWithoutMajority
         expr: max(brokerd_quorum_queues_without_majority) > 0
         for: 1m

@@ -31,3 +31,16 @@ func TestAdviceNamesTheRightProgram(t *testing.T) {
 		}
 	}
 }
+
+// The same rules serve both modes, so an alert has to name both programs.
+func TestAlertsNameBothPrograms(t *testing.T) {
+	t.Parallel()
+	advice := regexp.MustCompile(`brokerd (recover|rejoin|salvage|config (check|print))\b`)
+	for line := range strings.Lines(fileText(t, "deploy/alerts.yml")) {
+		for _, m := range advice.FindAllStringSubmatch(line, -1) {
+			if !strings.Contains(line, "rabbitmq-server "+m[1]) {
+				t.Errorf("%s misses the data in RabbitMQ mode: %s", m[0], line)
+			}
+		}
+	}
+}
