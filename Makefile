@@ -81,7 +81,7 @@ oracle:
 kubernetes: build
 	deploy/kubernetes/check.sh bin $(or $(FROM),3d93eed2)
 
-# Applications during routine operations, on brokerd and on RabbitMQ; see docs/downtime.md.
+# Applications during routine operations, on brokerd and on RabbitMQ; see test/staging/README.md.
 .PHONY: staging
 staging: build
 	test/staging/run $(STAGING)

@@ -472,7 +472,7 @@
         - '^load polls that get 429 after a wait: - => some$'
     - subject: more than 256 connections to one node (`http.max_connections`)
       rabbitmq: served
-      brokerd: a new one waits, or replaces one that has sent no request for 250 ms; meanwhile a 429 comes at once
+      brokerd: a new one waits, or replaces one that has sent no request for 250 ms; meanwhile a 429 comes after 0.5 s
     - subject: an invalid escape in a path, such as `%zz`
       rabbitmq: '400 without a body'
       brokerd: '400 with the text `400 Bad Request`'

@@ -92,7 +92,7 @@ var lastingStates = []specimen{
 			s.consumeAndLeave(name)
 		},
 		now: func(s *site, name string) bool { return s.consumeAndLeave(name) == 1 }},
-	{title: "other deliveries of a quorum queue", fates: likeHistory.but(notForClassic, "conversion"), types: onlyQuorum,
+	{title: "returns that count for no delivery limit", fates: likeHistory.but(notForClassic, "conversion"), types: onlyQuorum,
 		covers: "attempts: free SavedRun: Returns", set: requeuedOnce(amqp.Table{"x-delivery-limit": -1}), now: countedOnce},
 	{title: "`delivery-count` of AMQP 1.0", fates: likeHistory, types: queueTypes, covers: "attempts: correction SavedRun: Correction",
 		set: func(s *site, name, kind string) {

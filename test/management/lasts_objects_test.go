@@ -21,7 +21,7 @@ const (
 	ofConnection   fate = "An exclusive queue ends with the connection that has declared it."
 	undeclarable   fate = "Nobody may declare a name that begins with `amq.`."
 	ofOneCluster   fate = "They are one cluster's own history and work, and stay in that cluster."
-	onlyMessages   fate = "A rescue hands over messages, with their queues and the routes of their dead letters. In all else the new primary has the later state."
+	onlyMessages   fate = "The new primary has the later state."
 	onlyMissing    fate = "A hand-back adds what the primary lacks, and changes nothing that it has."
 	majorityRules  fate = "The cluster's own users, rules and settings stay in force. `rejoin` saves the node's definitions in a file."
 	foreignRoute   fate = "It would change where the cluster's own messages go."

@@ -372,6 +372,9 @@ func omissionTable(rows []specimen, column int) string {
 		return "It leaves nothing out.\n"
 	}
 	text := "| left out | why |\n| --- | --- |\n"
+	if titles[onlyMessages] != nil { // the list would name nearly all kinds of definition
+		titles[onlyMessages] = []string{"all but messages, their queues and the routes of their dead letters"}
+	}
 	for _, why := range reasons {
 		text += fmt.Sprintf("| %s | %s |\n", strings.Join(titles[why], "; "), why)
 	}

@@ -1,7 +1,7 @@
 """Takes applications through routine operations, on brokerd and on RabbitMQ. It needs root.
 
 Each broker and seed gets a site in namespaces of its own, and saves its results and logs in a
-folder of --out. docs/downtime.md describes the site.
+folder of --out. README.md in this folder describes the site.
 """
 import argparse
 import os
@@ -54,6 +54,8 @@ def parse() -> argparse.Namespace:
     options = parser.parse_args()
     if options.doctor and options.brokers != ["brokerd"]:
         parser.error("--doctor needs --brokers brokerd")
+    if options.update and options.events == OUTAGES:
+        parser.error("the manual has no table for --outages")
     return options
 
 
@@ -109,9 +111,7 @@ def main() -> None:
     titles = {name: event.title for name, event in EVENTS.items()}
     tables = report.tables(runs, titles)
     print(report.details(runs), tables, sep="\n\n")
-    if options.update and options.events == OUTAGES:
-        report.update(REPOSITORY / "docs/downtime.md", tables, "outages")
-    elif options.update:
+    if options.update:
         report.update(REPOSITORY / "docs/downtime.md", tables)
         report.update(REPOSITORY / "README.md", report.summary(runs))
     sys.exit("\n".join(report.failures(runs, untimed=OUTAGES)) or 0)

@@ -126,8 +126,8 @@ def markdown(rows: list[list[str]]) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in [rows[0], rule, *rows[1:]])
 
 
-def update(page: Path, text: str, mark: str = "results") -> None:
-    page.write_text(re.sub(rf"(?s)(?<=<!-- {mark} -->\n).*?(?=<!-- end -->)", text, page.read_text()))
+def update(page: Path, text: str) -> None:
+    page.write_text(re.sub(r"(?s)(?<=<!-- results -->\n).*?(?=<!-- end -->)", text, page.read_text()))
 
 
 def failures(runs: list[Run], untimed: Collection[str] = ()) -> Iterator[str]:
