@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -35,7 +36,12 @@ type wildcards struct {
 }
 
 func (w wildcards) AllowsAllTopics(_ auth.Operation, exchange auth.Resource) bool {
-	return !w.denied[route{exchange.Name, "k0"}] && !w.denied[route{exchange.Name, "k1"}]
+	for to, denied := range w.denied {
+		if denied && to.exchange == exchange.Name {
+			return false
+		}
+	}
+	return true
 }
 
 // askedProvider gives them to a user whose rights are known only once they have been asked for.
@@ -74,16 +80,18 @@ func (p askedProvider) logIn(t *testing.T, r *rig, asked ...route) {
 // each message. Rights and bindings change between the reads.
 func TestCachedRoutesAndRights(t *testing.T) {
 	random := testwait.Rand(t)
-	draw := func() route { return route{fmt.Sprint("x", random.IntN(2)), fmt.Sprint("k", random.IntN(2))} }
 	for round := range 60 {
+		// Exchanges and keys have the same names. The model matches keys only by equality.
+		names := testawkward.New(random).Names(2, testawkward.NotEmpty, testawkward.Without("*#"))
+		draw := func() route { return route{names[random.IntN(2)], names[random.IntN(2)]} }
 		r := newRig(t, &testfront.Sink{})
 		rights := topicRights{r.VHost, map[route]bool{}}
 		r.c.Access = rights
 		if round%3 == 1 {
 			r.c.setUser(&auth.Identity{Backend: "oauth", Grants: wildcards{denied: rights.denied}})
 		}
-		r.Exchange("x0", "topic")
-		r.Exchange("x1", "topic")
+		r.Exchange(names[0], "topic")
+		r.Exchange(names[1], "topic")
 		queues, want := map[route]*testfront.TakingQueue{}, map[route]int{}
 		pub := r.open(1).pub
 		for range 20 {
@@ -95,8 +103,9 @@ func TestCachedRoutesAndRights(t *testing.T) {
 			default:
 				if queues[to] == nil {
 					queues[to], want[to] = &testfront.TakingQueue{}, 0
-					r.Queue(fmt.Sprint(to), queues[to])
-					r.Bind(to.exchange, fmt.Sprint(to), to.key)
+					name := fmt.Sprint("q", len(queues))
+					r.Queue(name, queues[to])
+					r.Bind(to.exchange, name, to.key)
 				}
 			}
 			if round%3 == 2 {
@@ -108,7 +117,7 @@ func TestCachedRoutesAndRights(t *testing.T) {
 				r.Must(pub.Route([]byte(to.exchange), []byte(to.key), false))
 				r.Must(pub.Properties(0, []byte{0, 0}))
 				if err := pub.Finish(); (err != nil) != refused {
-					t.Fatalf("round %d, %v: got %v, want a refusal: %v", round, to, err, refused)
+					t.Fatalf("round %d, %q: got %v, want a refusal: %v", round, to, err, refused)
 				}
 				if !refused && queues[to] != nil {
 					want[to]++

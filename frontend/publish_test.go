@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -84,16 +85,17 @@ func strings1(values ...string) wire.Value {
 // between messages, while the topology changes. Both must give the same records to the same queues,
 // return the same messages and confirm all of them.
 func TestPublisherModel(t *testing.T) {
-	names := []string{"q0", "q1", "q2", "q3"}
-	properties := []wire.Properties{
-		{}, {DeliveryMode: 2}, {DeliveryMode: 1, Priority: 7, MessageID: "m"}, {Expiration: "100"}, {Expiration: "0", DeliveryMode: 2},
-		headersField(wire.Field{Name: "a", Value: wire.Int32(1)}),
-		headersField(wire.Field{Name: "a", Value: wire.Int32(2)}),
-		headersField(wire.Field{Name: "CC", Value: strings1("q1", "q2")}),
-		headersField(wire.Field{Name: "BCC", Value: strings1("q3")}, wire.Field{Name: "a", Value: wire.Int32(1)}),
-		headersField(wire.Field{Name: "CC", Value: strings1("q1")}, wire.Field{Name: "BCC", Value: strings1("q0")}),
-	}
 	rapid.Check(t, func(t *rapid.T) {
+		awkward := testawkward.Rapid(t)
+		names := awkward.Names(4, testawkward.NotEmpty)
+		properties := []wire.Properties{
+			{}, {DeliveryMode: 2}, {DeliveryMode: 1, Priority: 7, MessageID: "m"}, {Expiration: "100"}, {Expiration: "0", DeliveryMode: 2},
+			headersField(wire.Field{Name: "a", Value: wire.Int32(1)}),
+			headersField(wire.Field{Name: "a", Value: wire.Int32(2)}),
+			headersField(wire.Field{Name: "CC", Value: strings1(names[1], names[2])}),
+			headersField(wire.Field{Name: "BCC", Value: strings1(names[3])}, wire.Field{Name: "a", Value: wire.Int32(1)}),
+			headersField(wire.Field{Name: "CC", Value: strings1(names[1])}, wire.Field{Name: "BCC", Value: strings1(names[0])}),
+		}
 		mode := rapid.SampledFrom([]Mode{ModePlain, ModeConfirm, ModeTx}).Draw(t, "mode")
 		type side struct {
 			r      *rig
@@ -114,8 +116,8 @@ func TestPublisherModel(t *testing.T) {
 				x.r.Exchange(typ, typ)
 			}
 			x.r.Exchange("alternate", "direct", wire.Field{Name: "alternate-exchange", Value: wire.String("headers")})
-			x.r.Bind("headers", "q0", "", wire.Field{Name: "a", Value: wire.Int32(1)})
-			x.r.Bind("headers", "q1", "", wire.Field{Name: "a", Value: wire.Int32(2)})
+			x.r.Bind("headers", names[0], "", wire.Field{Name: "a", Value: wire.Int32(1)})
+			x.r.Bind("headers", names[1], "", wire.Field{Name: "a", Value: wire.Int32(2)})
 			x.ch = x.r.open(1)
 			switch mode {
 			case ModeConfirm:
@@ -157,7 +159,7 @@ func TestPublisherModel(t *testing.T) {
 				x := rapid.SampledFrom([]string{"", "direct", "fanout", "topic", "headers", "alternate"}).Draw(t, "exchange")
 				key := rapid.SampledFrom(names).Draw(t, "key")
 				props := rapid.SampledFrom(properties).Draw(t, "properties")
-				size := rapid.SampledFrom([]int{0, 10, 3000, 40_000, 140_000}).Draw(t, "size")
+				size := awkward.SizeOr(rapid.SampledFrom([]int{0, 10, 3000, 140_000}).Draw(t, "size"), block.SharedBody, block.LargeBody)
 				mandatory := rapid.Bool().Draw(t, "mandatory")
 				m := testfront.PublishWith(1, x, key, strings.Repeat(fmt.Sprint(len(chunk)%10), size), mandatory, props)
 				for range rapid.IntRange(1, 3).Draw(t, "times") {

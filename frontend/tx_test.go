@@ -104,6 +104,28 @@ func TestTxTargets(t *testing.T) {
 	}
 }
 
+// A commit pushes a large transaction in parts. The first part is stored last here.
+func TestCommitWaitsForEveryPart(t *testing.T) {
+	r := newRig(t, &testfront.Sink{})
+	q := &storingQueue{patient: true}
+	r.Queue("q", q)
+	pub := r.open(1).pub
+	pub.SelectTx()
+	r.feed(testfront.Publish(1, "", "q", strings.Repeat("b", maxPendingBytes)))
+	r.feed(testfront.Publish(1, "", "q", "the second part"))
+	var answers []error
+	pub.Commit(func(err error) { answers = append(answers, err) })
+	for _, part := range []int{1, 0} {
+		if len(answers) > 0 || len(q.open) != part+1 {
+			t.Fatalf("got the answers %v while %d parts wait, want none while %d do", answers, len(q.open), part+1)
+		}
+		q.answer(part)
+	}
+	if !slices.Equal(answers, []error{nil}) {
+		t.Errorf("got the answers %v, want one success", answers)
+	}
+}
+
 // TestTxCountsCopies publishes to many queues: the limit of a transaction is for all that its
 // commit gives them.
 func TestTxCountsCopies(t *testing.T) {

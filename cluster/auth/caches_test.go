@@ -1,31 +1,55 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // These tests change rights at random, and compare each cache with a model that remembers nothing.
-// Users, client IDs, vhosts, objects and keys all have the names a and b, so that a cache key which
-// lacks or confuses one of them gives a wrong answer.
+// Users, client IDs, vhosts, objects and keys all have the same two awkward names, so that a
+// cache key which lacks or confuses one of them gives a wrong answer.
 
-type dice struct{ *rand.Rand }
+type dice struct {
+	*rand.Rand
+	names []string
+}
+
+// allDice returns dice for each family of names. The metadata stores only UTF-8.
+func allDice(t *testing.T, rules ...testawkward.Rule) (all []dice) {
+	r := testwait.Rand(t)
+	for _, family := range testawkward.Families(append(rules, testawkward.NotEmpty, testawkward.UTF8)...) {
+		all = append(all, dice{r, testawkward.New(r).Some(2, family)})
+	}
+	return all
+}
+
+// rounds returns each of allDice n times in a row, for logins. Those refuse control characters.
+func rounds(t *testing.T, n int) (all []dice) {
+	for _, d := range allDice(t, testawkward.NoControls) {
+		all = append(all, slices.Repeat([]dice{d}, n)...)
+	}
+	return all
+}
+
+// only returns the pattern that matches just one name.
+func only(name string) string { return "^" + regexp.QuoteMeta(name) + "$" }
 
 func (d dice) one(of ...string) string { return of[d.IntN(len(of))] }
-func (d dice) name() string            { return d.one("a", "b") }
-func (d dice) pattern() string         { return d.one("", ".*", "^a$", "^b$") }
+func (d dice) name() string            { return d.one(d.names...) }
+func (d dice) pattern() string         { return d.one("", ".*", ".*", only(d.name()), only(d.name())) }
 func (d dice) keys() string {
 	return d.one(d.pattern(), "^{username}$", "^{vhost}$", "^{client_id}$")
 }
@@ -37,7 +61,7 @@ type use struct {
 }
 
 func (d dice) use() use {
-	u := use{user: d.name(), client: d.name()}
+	u := use{user: d.name(), client: d.one(d.name(), d.name(), d.name(), "")}
 	u.Kind, u.VHost = d.one(KindVHost, "exchange", "queue", KindTopic, KindTopic), d.name()
 	switch u.Kind {
 	case KindVHost:
@@ -57,9 +81,19 @@ func (u use) object() use {
 	return u
 }
 
+// matches knows the meaning of each pattern that the dice draw, and compiles none.
 func (u use) matches(pattern, name string) bool {
-	variables := strings.NewReplacer("{username}", u.user, "{vhost}", u.VHost, "{client_id}", u.client)
-	return pattern != "" && regexp.MustCompile(variables.Replace(pattern)).MatchString(name)
+	switch pattern {
+	case ".*":
+		return true
+	case "^{username}$":
+		return name == u.user
+	case "^{vhost}$":
+		return name == u.VHost
+	case "^{client_id}$":
+		return name == cmp.Or(u.client, "{client_id}")
+	}
+	return pattern == only(name)
 }
 
 // grantedBy is the model of a rule, and of a stored permission with its topic permissions.
@@ -78,8 +112,8 @@ func (u use) grantedBy(r Rule) bool {
 
 func (d dice) rule() Rule {
 	r := Rule{User: d.name(), VHost: d.name(), Configure: d.pattern(), Write: d.pattern(), Read: d.pattern()}
-	for _, exchange := range []string{"a", "b"} {
-		if d.IntN(3) == 0 {
+	for _, exchange := range d.names {
+		if d.IntN(2) == 0 {
 			r.Topics = append(r.Topics, TopicRule{exchange, d.keys(), d.keys()})
 		}
 	}
@@ -116,7 +150,7 @@ func (s sessions) allow(u use) bool {
 
 func TestCachedStoredRights(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := dice{testwait.Rand(t)}
+		var clients sessions
 		users := NewUsers(nil, func(context.Context) {})
 		follow := func(_, _ *meta.State, changes []meta.Change) {
 			for _, c := range changes {
@@ -127,18 +161,19 @@ func TestCachedStoredRights(t *testing.T) {
 			Logger: slog.New(slog.DiscardHandler)})
 		testmust.Succeed(t, err)
 		defer func() { testmust.Succeed(t, g.Shutdown(t.Context())) }()
-		users.state = g.State
+		start := func() { // as a node does with the state that it has stored
+			synctest.Wait()
+			users = NewUsers(g.State, func(context.Context) {})
+			users.Reset(g.State())
+			clients = sessionsAt(t, users)
+		}
+		start()
 		commit := func(c meta.Command) {
 			_, err := g.Propose(t.Context(), c)
 			testmust.Succeed(t, err)
 		}
-		for _, name := range []string{"a", "b"} {
-			commit(meta.PutVHost{VHost: meta.VHost{Name: name}})
-			commit(meta.PutUser{User: meta.User{Name: name}})
-		}
-		clients := sessionsAt(t, users)
 		var rules []Rule
-		for range 80 {
+		change := func(d dice) {
 			r := d.rule()
 			rules = slices.DeleteFunc(rules, func(o Rule) bool { return o.User == r.User && o.VHost == r.VHost })
 			commit(meta.ClearTopicPermission{User: r.User, VHost: r.VHost, All: true})
@@ -154,11 +189,25 @@ func TestCachedStoredRights(t *testing.T) {
 						Exchange: topic.Exchange, Write: topic.Write, Read: topic.Read}})
 				}
 			}
-			for range 50 {
-				u := d.use()
-				want := slices.ContainsFunc(rules, u.grantedBy)
-				if clients.allow(u) != want {
-					t.Fatalf("%+v: want %v by %+v", u, want, rules)
+		}
+		for _, d := range allDice(t) {
+			for _, name := range d.names {
+				commit(meta.PutVHost{VHost: meta.VHost{Name: name}})
+				commit(meta.PutUser{User: meta.User{Name: name}})
+			}
+			restart := testawkward.New(d.Rand).Restarts()
+			for range 4 {
+				change(d)
+				if restart() {
+					start()
+				}
+				for range 100 {
+					u := d.use()
+					// A stored permission knows no Any: that is the name of a vhost like another.
+					want := slices.ContainsFunc(rules, func(r Rule) bool { return r.VHost == u.VHost && u.grantedBy(r) })
+					if clients.allow(u) != want {
+						t.Fatalf("%#v: want %v by %q", u, want, rules)
+					}
 				}
 			}
 		}
@@ -197,14 +246,14 @@ func TestCachedRightsOfAProvider(t *testing.T) {
 	for _, answers := range []bool{false, true} {
 		t.Run(fmt.Sprint("answers=", answers), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, p := dice{testwait.Rand(t)}, &directory{answers: answers}
+				p := &directory{answers: answers}
 				remote := p.remote(t)
 				remote.Provider = p
 				clients := sessionsAt(t, remote)
-				for range 60 {
+				for _, d := range rounds(t, 4) {
 					p.mu.Lock()
 					p.rules = []Rule{d.rule(), d.rule(), d.rule(), d.rule()}
-					p.rules[0].VHost = d.one("a", Any)
+					p.rules[0].VHost = d.one(d.name(), Any)
 					p.mu.Unlock()
 					pass(ttl)
 					delete(clients.open, [2]string{d.name(), d.name()})
@@ -213,7 +262,7 @@ func TestCachedRightsOfAProvider(t *testing.T) {
 						clients.allow(u) // the first use of an old answer renews it in the background
 						synctest.Wait()
 						if want := p.grants(u); clients.allow(u) != want {
-							t.Fatalf("%+v: want %v by %+v", u, want, p.rules)
+							t.Fatalf("%#v: want %v by %q", u, want, p.rules)
 						}
 					}
 				}
@@ -237,10 +286,10 @@ func (p *passwordServer) Login(_ context.Context, c Credentials) (*Account, erro
 
 func TestCachedLoginsOfAProvider(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, p := dice{testwait.Rand(t)}, &passwordServer{passwords: map[[2]string]string{}}
+		p := &passwordServer{passwords: map[[2]string]string{}}
 		remote := p.remote(t)
 		remote.Provider = p
-		for range 50 {
+		for _, d := range rounds(t, 4) {
 			p.passwords[[2]string{d.name(), d.name()}] = d.name()
 			if d.IntN(2) == 0 {
 				pass(ttl)
@@ -261,8 +310,8 @@ func TestCachedLoginsOfAProvider(t *testing.T) {
 
 func TestCachedPasswords(t *testing.T) {
 	atDoor(t, func(t *testing.T, door *door) {
-		d, users := dice{testwait.Rand(t)}, map[string]*meta.User{}
-		for range 100 {
+		users := map[string]*meta.User{}
+		for _, d := range rounds(t, 5) {
 			name := d.name()
 			next := &meta.User{Name: name, HashAlgorithm: d.one(meta.HashArgon2id, meta.HashSHA256), PasswordHash: []byte(d.name())}
 			if d.IntN(5) == 0 {

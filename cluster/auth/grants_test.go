@@ -19,3 +19,16 @@ func TestTopicCacheIsBounded(t *testing.T) {
 		}
 	}
 }
+
+// A client chooses its ID freely. As a pattern, it could reach the topics of all others.
+func TestVariablesMatchOnlyTheirValue(t *testing.T) {
+	const value = ".*"
+	p := meta.TopicPermission{User: value, VHost: value}
+	for _, variable := range []string{"{client_id}", "{username}", "{vhost}"} {
+		p.Read = `^devices\.` + variable + "$"
+		keys := (&storedGrants{clientID: value}).compileTopic(&p).patterns[Read]
+		if own, other := keys.match("devices."+value), keys.match("devices.lamp"); !own || other {
+			t.Errorf("%s as %s: may read its own key: %v, another: %v", value, variable, own, other)
+		}
+	}
+}

@@ -189,6 +189,20 @@ func TestReclaim(t *testing.T) {
 	}
 }
 
+func TestRestartKeepsTheFileInWhichAStreamBegins(t *testing.T) {
+	t.Parallel()
+	dir := Dir(t.TempDir())
+	s := newSample(t, dir)
+	must(t, s.Sync())
+	s.valid.From, s.frames = s.frames[0].To, s.frames[1:]
+	var err error
+	s.Store, err = Open(dir, testSize, map[ID]Range{testID: s.valid})
+	must(t, err)
+	if n := s.check(t, 0); n > 0 {
+		t.Errorf("trimming the first frame has cost %d others", n)
+	}
+}
+
 // memory is a Disk without deletion that injects errors.
 type memory struct {
 	Disk

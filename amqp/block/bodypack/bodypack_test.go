@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/budget"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -42,12 +43,18 @@ func TestEndsAgreeWithinTheirLimit(t *testing.T) {
 	t.Parallel()
 	const limit = 5 * size
 	l := link{Packer{Window: Window{Limit: limit}, MaxReferences: 3}, Window{Limit: limit}}
+	sizes := append(testawkward.Around(size, limit/2), size+100, size+900)
+	restart := testawkward.New(random).Restarts()
 	var finder Finder
 	for range 1000 {
+		if restart() {
+			l.from.Clear()
+			l.to.Clear()
+		}
 		var data []byte
 		for range random.IntN(5) {
-			id := random.IntN(8)
-			data = append(data, record(block.Copied, id, size-1+id*id*100)...)
+			id := random.IntN(len(sizes))
+			data = append(data, record(block.Copied, id, sizes[id])...)
 		}
 		if len(data) > 0 && random.IntN(5) == 0 {
 			data[random.IntN(block.PrefixLen)] = byte(random.IntN(256))
@@ -60,6 +67,44 @@ func TestEndsAgreeWithinTheirLimit(t *testing.T) {
 		if held := len(slices.Concat(l.to.bodies...)); (held > limit && len(l.to.bodies) > 1) || len(l.from.sent) > 2*limit/size {
 			t.Fatalf("the link holds %d bytes and %d hashes", held, len(l.from.sent))
 		}
+	}
+}
+
+// TestOmittedModel adds up marks whose lengths are around fractions of the bound on what a receiver
+// allocates. It must refuse all that omit more, and accept all that describe no more.
+func TestOmittedModel(t *testing.T) {
+	draw := testawkward.New(testwait.Rand(t))
+	t.Parallel()
+	for range 1000 {
+		var list []mark
+		var marks []byte
+		var omitted, described int64
+		for range testawkward.Pick(draw, 1, 2, 3, 4, 9) {
+			m := mark{length: draw.Size(size, maxUnpacked/8, maxUnpacked/4, maxUnpacked/2), nth: testawkward.Pick(draw, 0, 1, 2)}
+			list, marks = append(list, m), m.appendTo(marks)
+			described += int64(m.length)
+			if m.nth > 0 {
+				omitted += int64(m.length)
+			}
+		}
+		got, err := Omitted(marks)
+		accepted := err == nil && int64(got) == omitted && omitted <= maxUnpacked
+		refused := errors.Is(err, ErrMarks) && described > maxUnpacked
+		if !accepted && !refused {
+			t.Fatalf("%+v omit %d bytes, and the bound is %d: got %d, %v", list, omitted, maxUnpacked, got, err)
+		}
+	}
+}
+
+func TestBoundIsForTheSumOfMarks(t *testing.T) {
+	t.Parallel()
+	half := mark{length: maxUnpacked / 2, nth: 1}
+	full := half.appendTo(half.appendTo(nil))
+	if n, err := Omitted(full); n != maxUnpacked || err != nil {
+		t.Errorf("at the bound: got %d, %v, want %d", n, err, maxUnpacked)
+	}
+	if n, err := Omitted(mark{length: 1, nth: 1}.appendTo(full)); !errors.Is(err, ErrMarks) {
+		t.Errorf("one byte beyond it: got %d, %v, want %v", n, err, ErrMarks)
 	}
 }
 
