@@ -161,7 +161,7 @@ func TestPreviewOfQueuesThatAreDown(t *testing.T) {
 		c.Nodes[2].Kill()
 		c.settle()
 		c.foresee(policiesFor("orders", tenThen("", "away")), "up to 20")
-		c.foresee(policiesFor("away", `"max-length": 10`), "up to all in the 1 that cannot be counted")
+		c.foresee(policiesFor("away", `"max-length": 10`), "0, and maybe more, because 1 of them cannot be counted")
 	})
 }
 

@@ -121,11 +121,7 @@ func (c Cluster) Losses(ctx context.Context, change *Change) (map[string]Loss, e
 func summary(all *adminv1.Effects) string {
 	discarded := figure(all.Discarded, all.UpTo)
 	if all.Uncounted > 0 {
-		rest := ""
-		if all.Discarded > 0 {
-			rest = ", and " + discarded + " more"
-		}
-		discarded = fmt.Sprintf("up to all in the %d that cannot be counted%s", all.Uncounted, rest)
+		discarded += fmt.Sprintf(", and maybe more, because %d of them cannot be counted", all.Uncounted)
 	}
 	return fmt.Sprintf("queues and exchanges that change: %d; messages discarded: %s", all.Changed, discarded)
 }

@@ -11,44 +11,81 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/test/kit/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testmanual"
 )
 
-// TestReference keeps docs/reference/commands.md equal to the help, and sees to it that
-// every command has some.
+const referenceHead = `# Commands of brokerctl
+
+This page is generated from the help. [The guide](../brokerctl.md) has what all commands share. A command that takes
+the NAME of an object as its first argument also takes it as ` + "`--name`" + `. Most columns are fields of the
+[gRPC API](grpc.md#messages), whose reference explains them.
+
+| command | subcommands |
+| --- | --- |
+`
+
+// TestReference keeps docs/reference/commands.md equal to the help, and sees to it that every
+// command has some.
 func TestReference(t *testing.T) {
 	t.Parallel()
-	file := filepath.Join("..", "..", "docs", "reference", "commands.md")
-	var b strings.Builder
-	b.WriteString("# Commands of brokerctl\n\nThis page is generated from the help: `go test ./cmd/brokerctl -run TestReference -update`.\n\n")
+	var contents, body strings.Builder
 	root := rootCommand("", false)
 	for _, group := range root.Groups() {
-		fmt.Fprintf(&b, "## %s\n\n", strings.TrimSuffix(group.Title, ":"))
-		rows := 0
-		each(root, func(cmd *cobra.Command) {
-			top := cmd
-			for top.HasParent() && top.Parent() != root {
-				top = top.Parent()
-			}
-			if top.GroupID != group.ID || cmd.HasSubCommands() && cmd.Example == "" || cmd.Name() == "help" {
-				return
-			}
-			if cmd.Short == "" || cmd.Example == "" {
-				t.Errorf("%s has no description or no example", cmd.CommandPath())
-			}
-			if group.ID == groupRabbit {
-				if rows++; rows == 1 {
-					b.WriteString("| name | stands for |\n| --- | --- |\n")
+		title := strings.TrimSuffix(group.Title, ":")
+		fmt.Fprintf(&contents, "| **[%s](#%s)** | |\n", title, testmanual.Anchor(title))
+		fmt.Fprintf(&body, "## %s\n\n", title)
+		if group.ID == groupRabbit {
+			body.WriteString("| name | stands for |\n| --- | --- |\n")
+		}
+		for _, top := range root.Commands() {
+			switch {
+			case top.GroupID != group.ID || top.Name() == "help":
+			case group.ID == groupRabbit:
+				for _, cmd := range described(t, top) {
+					fmt.Fprintf(&body, "| `%s` | %s |\n", cmd.Use, cmd.Short)
 				}
-				fmt.Fprintf(&b, "| `%s` | %s |\n", cmd.Use, cmd.Short)
-				return
+			default:
+				commands := described(t, top)
+				contents.WriteString(contentsRow(top, commands))
+				for _, cmd := range commands {
+					reference(&body, cmd)
+				}
 			}
-			reference(&b, cmd)
-		})
-		if rows > 0 {
-			b.WriteString("\n")
 		}
 	}
-	testdoc.File(t, file, []byte(strings.TrimRight(b.String(), "\n")+"\n"))
+	page := referenceHead + contents.String() + "\n" + strings.TrimRight(body.String(), "\n") + "\n"
+	testdoc.File(t, filepath.Join("..", "..", "docs", "reference", "commands.md"), []byte(page))
+}
+
+// described returns top and the commands below it, without those that only group others.
+func described(t *testing.T, top *cobra.Command) (commands []*cobra.Command) {
+	each(top, func(cmd *cobra.Command) {
+		if cmd.HasSubCommands() && cmd.Example == "" {
+			return
+		}
+		if cmd.Short == "" || cmd.Example == "" {
+			t.Errorf("%s has no description or no example", cmd.CommandPath())
+		}
+		commands = append(commands, cmd)
+	})
+	return commands
+}
+
+func heading(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.UseLine(), "brokerctl ") }
+
+// contentsRow links to the commands of one top-level command.
+func contentsRow(top *cobra.Command, commands []*cobra.Command) string {
+	name := top.Name()
+	var links []string
+	for _, cmd := range commands {
+		target := "](#" + testmanual.Anchor(heading(cmd)) + ")"
+		if cmd == top {
+			name = "[" + name + target
+		} else {
+			links = append(links, "["+strings.TrimPrefix(cmd.CommandPath(), top.CommandPath()+" ")+target)
+		}
+	}
+	return fmt.Sprintf("| %s | %s |\n", name, strings.Join(links, ", "))
 }
 
 // reference describes a command.
@@ -57,13 +94,11 @@ func reference(b *strings.Builder, cmd *cobra.Command) {
 	if long == "" {
 		long = cmd.Short + "."
 	}
-	fmt.Fprintf(b, "### %s\n\n%s\n\n", strings.TrimPrefix(cmd.UseLine(), "brokerctl "), long)
-	var flags []string
-	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
-		if cmd.PersistentFlags().Lookup(f.Name) == nil && f.Name != "help" && !f.Hidden {
-			flags = append(flags, "`--"+f.Name+"`: "+f.Usage+shownDefault(f))
-		}
-	})
+	fmt.Fprintf(b, "### %s\n\n%s\n\n", heading(cmd), long)
+	flags := flagLines(cmd)
+	if parent := cmd.Parent(); len(flags) > 0 && slices.Equal(flags, flagLines(parent)) {
+		flags = []string{fmt.Sprintf("the flags of [%s](#%s)", parent.Name(), testmanual.Anchor(heading(parent)))}
+	}
 	for _, f := range flags {
 		fmt.Fprintf(b, "- %s\n", f)
 	}
@@ -75,6 +110,17 @@ func reference(b *strings.Builder, cmd *cobra.Command) {
 		fmt.Fprintf(b, "%s\n", strings.TrimSpace(line))
 	}
 	b.WriteString("```\n\n")
+}
+
+// flagLines describes a command's own flags, except --name, which the page's head explains.
+func flagLines(cmd *cobra.Command) (lines []string) {
+	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
+		firstArgument := f.Name == "name" && strings.HasSuffix(f.Usage, "(or as an argument)")
+		if cmd.PersistentFlags().Lookup(f.Name) == nil && f.Name != "help" && !f.Hidden && !firstArgument {
+			lines = append(lines, "`--"+f.Name+"`: "+f.Usage+shownDefault(f))
+		}
+	})
+	return lines
 }
 
 // shownDefault returns a flag's default, unless it is the zero value.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/test/kit/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testmanual"
 )
 
 // TestReference keeps the written reference and the example file the same as the table of keys.
@@ -18,7 +19,7 @@ import (
 func TestReference(t *testing.T) {
 	for name, generate := range map[string]func() []byte{
 		"docs/reference/configuration.md": reference,
-		"deploy/brokerd.yaml":   example,
+		"deploy/brokerd.yaml":             example,
 	} {
 		testdoc.File(t, filepath.Join("..", "..", filepath.FromSlash(name)), generate())
 	}
@@ -98,7 +99,7 @@ refuses to start with an unknown key or variable, or an invalid value. A running
   ` + "`BROKERD_LOG_LEVEL`" + `.
 - A *size* is a number of bytes, or has a unit: 2GiB and 2G are binary, 2GB is decimal. A *duration* is
   written as 500ms, 1m30s or 7d. A *list* is a YAML list or a comma-separated string; its flag can
-  also be repeated.
+  also be repeated. A *text* has up to 4096 bytes, unless the table says otherwise.
 - ` + "`SIGHUP`" + ` reloads the configuration. Keys marked *live* take effect immediately. For other changes,
   brokerd logs that a restart is needed.
 - The default user and virtual host are created only at the first start with an empty data
@@ -106,12 +107,6 @@ refuses to start with an unknown key or variable, or an invalid value. A running
 
 This page is generated from the table of keys in ` + "`node/config/keys.go`" + `.
 `)
-	b.WriteString("\n## Settings that must agree\n\n" +
-		"Give these the same value on all nodes. `brokerctl doctor settings` reports a difference. A node\n" +
-		"with another value still starts, so that you can change one node at a time.\n\n")
-	for _, name := range sharedKeys {
-		fmt.Fprintf(&b, "- `%s`\n", findKey(name).Name)
-	}
 	var sections []string
 	rows := map[string]string{}
 	for i := range keys {
@@ -140,12 +135,34 @@ This page is generated from the table of keys in ` + "`node/config/keys.go`" + `
 		if k.Live {
 			meaning += " *Live.*"
 		}
-		rows[section] += fmt.Sprintf("| `%s` | %s | *%s:* %s | %s |\n", k.Name, deflt, k.typ, k.allowed, meaning)
+		rows[section] += fmt.Sprintf("| `%s` | %s | %s | %s |\n", k.Name, deflt, allowedValues(k.kind), meaning)
+	}
+	var links []string
+	for _, section := range sections {
+		links = append(links, fmt.Sprintf("[%s](#%s)", section, testmanual.Anchor(section)))
+	}
+	fmt.Fprintf(&b, "\nSections: %s.\n", strings.Join(links, ",\n"))
+	b.WriteString("\n## Settings that must agree\n\n" +
+		"Give these the same value on all nodes. `brokerctl doctor settings` reports a difference. A node\n" +
+		"with another value still starts, so that you can change one node at a time.\n\n")
+	for _, name := range sharedKeys {
+		fmt.Fprintf(&b, "- `%s`\n", findKey(name).Name)
 	}
 	for _, section := range sections {
 		fmt.Fprintf(&b, "\n## %s\n\n| key | default | allowed | meaning |\n| --- | --- | --- | --- |\n%s", section, rows[section])
 	}
 	return b.Bytes()
+}
+
+// allowedValues names a kind's type only where its range does not, and leaves the usual length of
+// a text to the page's head.
+func allowedValues(k kind) string {
+	switch k.typ {
+	case "number", "size", "duration":
+		return "*" + k.typ + ":* " + k.allowed
+	}
+	return strings.NewReplacer("text of 0 to 4096 bytes", "text", "text of 1 to 4096 bytes", "text, not empty",
+		"text of 0 to", "text of up to").Replace(k.allowed)
 }
 
 func example() []byte {

@@ -15,9 +15,8 @@ import (
 )
 
 var (
-	link        = regexp.MustCompile(`(?:\]\(|src=")([^)"#]*)(?:#([^)]*))?[)"]`)
-	heading     = regexp.MustCompile(`(?m)^#+ (.*)`)
-	punctuation = regexp.MustCompile(`[^\w -]`)
+	link    = regexp.MustCompile(`(?:\]\(|src=")([^)"#]*)(?:#([^)]*))?[)"]`)
+	heading = regexp.MustCompile(`(?m)^#+ (.*)`)
 )
 
 // releasedLinks are the pages and headings that released programs, alerts, units and example files
@@ -35,16 +34,22 @@ var releasedLinks = []string{
 // pointers are the pages that only lead from a released link to its subject. The index omits them.
 var pointers = []string{"chores.md", "configuration.md", "conversion.md"}
 
-func hasAnchor(page, anchor string) bool {
-	return slices.ContainsFunc(heading.FindAllStringSubmatch(page, -1), func(h []string) bool {
-		return strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
-	})
+// headings returns the headings of all pages, each as page#anchor.
+func headings(pages map[string]string) map[string]bool {
+	found := map[string]bool{}
+	for name, page := range pages {
+		for _, h := range heading.FindAllStringSubmatch(page, -1) {
+			found[name+"#"+testmanual.Anchor(h[1])] = true
+		}
+	}
+	return found
 }
 
 // brokenLinks returns the links to missing files or headings, and the pages that the index lacks.
 func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 	const index = "docs/README.md"
 	pages := testmanual.Pages(t, tree)
+	anchors := headings(pages)
 	for name, page := range pages {
 		below, inManual := strings.CutPrefix(name, "docs/")
 		if inManual && name != index && !slices.Contains(pointers, below) && !strings.Contains(pages[index], "("+below+")") {
@@ -57,7 +62,7 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
 			} else if m[1] != "" {
 				target = path.Join(path.Dir(name), m[1])
 			}
-			if _, err := fs.Stat(tree, target); err != nil || m[2] != "" && !hasAnchor(pages[target], m[2]) {
+			if _, err := fs.Stat(tree, target); err != nil || (m[2] != "" && !anchors[target+"#"+m[2]]) {
 				broken = append(broken, name+" has the broken link "+m[0])
 			}
 		}
@@ -79,9 +84,9 @@ func TestManualLinks(t *testing.T) {
 func TestReleasedLinksWork(t *testing.T) {
 	t.Parallel()
 	pages := testmanual.Pages(t, os.DirFS("../.."))
+	anchors := headings(pages)
 	for _, released := range releasedLinks {
-		name, anchor, _ := strings.Cut(released, "#")
-		if page, found := pages["docs/"+name]; !found || (anchor != "" && !hasAnchor(page, anchor)) {
+		if target := "docs/" + released; pages[target] == "" && !anchors[target] {
 			t.Errorf("a release links to docs/%s, which is gone", released)
 		}
 	}

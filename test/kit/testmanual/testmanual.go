@@ -32,6 +32,13 @@ func Pages(t testing.TB, tree fs.FS) map[string]string {
 	return pages
 }
 
+var punctuation = regexp.MustCompile(`[^\w -]`)
+
+// Anchor returns the fragment of a link to a heading.
+func Anchor(heading string) string {
+	return strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
+}
+
 // Code matches a fenced block, an indented block or an inline span.
 var Code = regexp.MustCompile("(?m)^```(?s:.*?)^```$|^(?:    .*\n)+|`[^`]+`")
 

@@ -206,6 +206,8 @@ var changedColumns = output.Columns[*adminv1.ChangedMembers]{
 	{Name: "error", Get: func(q *adminv1.ChangedMembers) any { return q.GetError() }},
 }
 
+const alongHelp = "The column along marks a queue that you did not select, but that shares its Raft group with one that you did."
+
 func manyFlags(fs *pflag.FlagSet) {
 	fs.String("regex", "", "only queues whose name matches this regular expression (RE2)")
 	dryRunFlag(fs)
@@ -215,7 +217,7 @@ var queuesGrow = Verb{
 	Use: "grow NODE", Short: "Add a replica on a node to all quorum queues and streams",
 	Columns: changedColumns.Names(), Changes: true,
 	Long: "grow adds a replica on a node to every quorum queue and stream that has none there, and prints a line for\n" +
-		"each. --vhost limits it to one virtual host. The exit code is 75 if a replica could not be added.",
+		"each. --vhost limits it to one virtual host. The exit code is 75 if a replica could not be added.\n" + alongHelp,
 	Example: "brokerctl queues grow node3 --even",
 	Args:    AtMost(1, "one node"), Complete: CompleteNodes,
 	Flags: func(fs *pflag.FlagSet) {
@@ -232,7 +234,7 @@ var queuesShrink = Verb{
 	Columns: changedColumns.Names(), Changes: true,
 	Long: "shrink removes a node's replicas of all quorum queues and streams, and prints a line for each. They are not\n" +
 		"replaced; to retire a node, use brokerctl cluster leave. --vhost limits it to one virtual host. The exit code\n" +
-		"is 75 if a replica could not be removed.",
+		"is 75 if a replica could not be removed.\n" + alongHelp,
 	Example: "brokerctl queues shrink node3 --yes",
 	Args:    AtMost(1, "one node"), Complete: CompleteNodes, Flags: manyFlags,
 	Run: func(c *Call) error {

@@ -43,6 +43,9 @@ func (c *Call) Nodes() adminv1.NodeServiceClient { return adminv1.NewNodeService
 var nodesList = Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List the nodes that the cluster knows",
 	Columns: nodeColumns.Names(),
+	Long: "list shows the nodes that the cluster knows. The columns leader and voter refer to the metadata, and asked marks\n" +
+		"the node that gave this answer. queues counts those that a node leads, replicas those of which it has a copy, and\n" +
+		"runs its starts. unfit says why it serves no clients, and slow what makes it slower than the others.",
 	Example: "brokerctl nodes list\nbrokerctl nodes list --columns name,state,id",
 	Flags:   func(fs *pflag.FlagSet) { filterFlags(fs, "name") },
 	Run: func(c *Call) error {
