@@ -53,3 +53,39 @@ func TestRetriesManual(t *testing.T) {
 		}
 	}
 }
+
+// inCheckout gives the examples that a command line names their absolute paths.
+func inCheckout(args []string) []string {
+	for i, arg := range args {
+		if strings.HasPrefix(arg, "examples/") {
+			args[i] = filepath.Join(goldenDir, "../../../..", arg)
+		}
+	}
+	return args
+}
+
+// TestReadmeStory types the README's first commands into three nodes, each through the one that
+// it names.
+func TestReadmeStory(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	story := regexp.MustCompile("(```sh\n[^`]*```)\n\n```output\n([^`]*)```").FindStringSubmatch(testmanual.Pages(t, checkout())["README.md"])
+	if story == nil {
+		t.Fatal("the README has no commands with their output")
+	}
+	nodes, _ := startNodes(t, "node1", "node2", "node3")
+	calls := testmanual.Commands(story[1], "brokerctl")
+	if len(calls) != len(nodes) {
+		t.Fatalf("found %q, want a command for each node", calls)
+	}
+	var out string
+	for i, args := range calls {
+		if args[0] != "--data-dir" || args[1] != "brokerd-dev/"+nodes[i].name {
+			t.Fatalf("%q does not go through %s of brokerd dev", args, nodes[i].name)
+		}
+		out = nodes[i].must(t, inCheckout(args[2:])...)
+	}
+	if out != story[2] {
+		t.Errorf("got\n%swant\n%s", out, story[2])
+	}
+}

@@ -7,7 +7,7 @@ import sys
 import time
 
 from machine import Network, run
-from manual import blocks, text_of
+from manual import REPOSITORY, blocks, text_of
 
 views, package = sys.argv[1:3]
 
@@ -162,6 +162,23 @@ brokerctl backup verify /var/backups/brokerd""")
             "messages through the load balancer")
 
 
+def check_client(m):
+    """Runs the program of getting-started.md, and returns the message that it takes."""
+    m.write("/root/client.py", re.search(r"(?s)```python\n(.*?)```", text_of("getting-started.md"))[1])
+    assert m.read("/usr/bin/python3 client.py") == "a pair of shoes\na hat"
+    m.type("brokerctl queues publish hello 'a pair of shoes' --persistent")
+
+
+def check_pipeline(m):
+    """Types the pipelines of two teams. Their files are the examples."""
+    shutil.copytree(REPOSITORY / "examples/topology", f"{m.root}/root/examples/topology")
+    shutil.copy(REPOSITORY / "examples/shop.yaml", f"{m.root}/root/examples")
+    follow("topology.md", m.name, "Topology from files")
+    m.type("""brokerctl queues show invoices --vhost shop | grep 86400000
+brokerctl queues show billing --vhost shop
+brokerctl vhosts delete shop --yes""")
+
+
 def checklist():
     """Returns the guides that the steps of the production checklist link to, in their order."""
     steps = re.search(r"(?ms)^1\. .*?\n\n", text_of("production.md"))[0]
@@ -191,11 +208,14 @@ try:
         shutil.copy(re.sub("amd64.deb$", other, package), f"{machines['alone'].root}/root/brokerd.{other}")
     for document, home in documents:
         follow(document, home)
+        if document == "getting-started.md":
+            check_client(machines[home])
         if (document, home) == ("retries.md", "alone"):
             check_package(machines[home])
             check_arm64(machines[home])
         if document == "three-nodes.md":
             machines["workstation"].type("cd / && brokerctl queues show hello")
+            check_pipeline(machines["workstation"])
         if document == "from-rabbitmq.md":
             machines["node2"].type("brokerctl queues list --output csv --columns name,type,messages | grep invoices,quorum,1000")
         if document == "upgrading.md":

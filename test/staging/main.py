@@ -49,7 +49,7 @@ def parse() -> argparse.Namespace:
     add("--apps", type=path, default=WORK / "apps", help="the same for the applications")
     add("--out", type=path, default=WORK / "runs", help="folder for results and logs")
     add("--report", action="store_true", help="run nothing, and report the saved results")
-    add("--update", action="store_true", help="write the tables of docs/downtime.md and README.md")
+    add("--update", action="store_true", help="write the tables of docs/downtime.md")
     add("--inside", type=path, help=argparse.SUPPRESS)  # the folder with the packages
     options = parser.parse_args()
     if options.doctor and options.brokers != ["brokerd"]:
@@ -110,10 +110,9 @@ def main() -> None:
     runs = [report.Run.load(folder(options, *site), *site) for site in sites]
     titles = {name: event.title for name, event in EVENTS.items()}
     tables = report.tables(runs, titles)
-    print(report.details(runs), tables, sep="\n\n")
+    print(report.details(runs), tables, report.summary(runs), sep="\n\n")
     if options.update:
         report.update(REPOSITORY / "docs/downtime.md", tables)
-        report.update(REPOSITORY / "README.md", report.summary(runs))
     sys.exit("\n".join(report.failures(runs, untimed=OUTAGES)) or 0)
 
 

@@ -101,7 +101,7 @@ def tables(runs: list[Run], titles: dict[str, str]) -> str:
 
 
 def summary(runs: list[Run]) -> str:
-    """Returns README's table, in which each outcome of any event and seed counts once."""
+    """Returns the totals, in which each outcome of any event and seed counts once."""
     rows = [["", "median pause, s", "pauses above 10 s", "stuck flows", "lost jobs", "duplicates"]]
     for broker in ("brokerd", REFERENCE):
         outcomes = [o for run in runs if run.broker == broker for o in run.outcomes]
