@@ -1,6 +1,6 @@
 // Package private checks that a library still has the private fields that brokerd uses. A program that
 // imports node/brokertest chooses the versions of those libraries in its own go.mod, and must get an
-// error instead of a panic. docs/architecture.md lists the uses.
+// error instead of a panic. README.md in this folder lists the uses.
 package private
 
 import (

@@ -14,7 +14,7 @@ import (
 )
 
 // TestLibrariesAreAudited fails after an upgrade of a library whose private parts we use. Compare the new
-// source with each row of "Private parts of libraries" in docs/architecture.md, remove the uses that are
+// source with each row of the table in internal/private/README.md, remove the uses that are
 // no longer needed, and run the tests with faults (.ci/run chaos disks).
 func TestLibrariesAreAudited(t *testing.T) {
 	t.Parallel()

@@ -51,7 +51,7 @@
         - '^row exchange x-(consistent-hash|modulus-hash|random|recent-history): 406 => ok$'
     - subject: history of an `x-recent-history` exchange
       rabbitmq: kept in the metadata store
-      brokerd: as durable as the exchange, limited to 100,000 messages and 64 MiB, and replayed before `bind-ok`
+      brokerd: as durable as the exchange, limited to 100,000 messages and 64 MiB, and sent before `bind-ok`
       why: confirmed messages must survive, and be visible once the bind returns
       loses: the history of an exchange beyond 100,000 messages or 64 MiB
       protects: 'a limit: memory and disk'
