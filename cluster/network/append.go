@@ -11,47 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/brokerd/brokerd/amqp/block/bodypack"
-	"github.com/brokerd/brokerd/internal/budget"
 )
-
-// SetAppendHandler lets the transport use connections of kindAppend for its pipelines. They cost
-// less than Raft's own, which encode by reflection and pass each message through more goroutines.
-// Their requests go to handle instead of Consumer, possibly concurrently.
-func (t raftTransport) SetAppendHandler(handle func(raft.RPC)) { t.stream.onAppend.Store(&handle) }
-
-// serveAppends answers the requests of one pipeline until its connection or the transport ends.
-func (s *raftStream) serveAppends(from *conn, k kind) {
-	handle := s.onAppend.Load()
-	if handle == nil {
-		return
-	}
-	c := s.accepted(from)
-	defer c.Close()
-	in, out := appendDecoder{in: bufio.NewReaderSize(c, appendBuffer)}, appendEncoder{bufio.NewWriter(c)}
-	response := make(chan raft.RPCResponse, 1)
-	var bodies *bodypack.Window
-	if k == kindAppendPacked {
-		bodies = &bodypack.Window{Tally: s.network.options.Budget.OpenTally(budget.ReceivedBodies)}
-		defer bodies.Tally.Close()
-	}
-	for {
-		m, err := in.unpack(bodies)
-		if err != nil {
-			return // the leader reports it
-		}
-		(*handle)(raft.RPC{Command: m, RespChan: response})
-		select {
-		case r := <-response:
-			if out.response(r) != nil {
-				return
-			}
-		case <-s.life.Done():
-			return
-		}
-	}
-}
 
 // dialAppends opens a pipeline. A release without that kind of connection answers ErrNotReady.
 func (s *raftStream) dialAppends(node string) (raft.AppendPipeline, error) {
@@ -87,6 +47,7 @@ type appendPipeline struct {
 
 	mu        sync.Mutex
 	inFlight  []*appendCall // oldest first
+	bytes     int           // of their entries
 	told      position      // by the last request
 	toldAt    time.Time
 	askedAt   time.Time     // when Raft last passed a request, sent or not
@@ -94,9 +55,13 @@ type appendPipeline struct {
 	err       error         // why the pipeline has ended
 }
 
-// maxInFlight bounds the unanswered requests. Raft puts the entries that arrive meanwhile into one
-// request, which takes the follower one sync.
-const maxInFlight = 2
+const (
+	// maxInFlight bounds the unanswered requests to a follower that has stalled. It is above what a
+	// leader proposes within one commit.
+	maxInFlight = 128
+	// maxInFlightBytes bounds their entries. The last request may exceed it.
+	maxInFlightBytes = 8 << 20
+)
 
 func newAppendPipeline(c net.Conn, window int) *appendPipeline {
 	p := &appendPipeline{conn: c, window: window, out: appendEncoder{bufio.NewWriterSize(c, appendBuffer)}, answers: make(chan raft.AppendFuture, maxInFlight)}
@@ -116,6 +81,7 @@ func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *r
 	err := p.err
 	if err == nil {
 		p.inFlight = append(p.inFlight, call)
+		p.bytes += entryBytes(m)
 	}
 	p.mu.Unlock()
 	if err != nil {
@@ -129,7 +95,8 @@ func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *r
 		_ = p.conn.Close() // ends read
 		return nil, err
 	}
-	if oldest := p.written(call); oldest != nil {
+	p.written(call)
+	for oldest := p.blocking(); oldest != nil; oldest = p.blocking() {
 		<-oldest.done
 	}
 	return call, nil
@@ -160,16 +127,23 @@ func (p *appendPipeline) repeats(m *raft.AppendEntriesRequest) bool {
 	return false
 }
 
-// written starts the timeout of call if it is next. It returns the call to wait for, if any.
-func (p *appendPipeline) written(call *appendCall) *appendCall {
+// written starts the timeout of call if it is next.
+func (p *appendPipeline) written(call *appendCall) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	call.written = true
-	if len(p.inFlight) >= p.window {
-		return p.inFlight[0]
-	}
 	if len(p.inFlight) <= 1 {
 		p.expect()
+	}
+}
+
+// blocking returns the call to wait for, or nil if there is room for another. There is always room for
+// a second, so that a follower reads one request while it writes the other.
+func (p *appendPipeline) blocking() *appendCall {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.inFlight) >= p.window || (len(p.inFlight) > 1 && p.bytes >= maxInFlightBytes) {
+		return p.inFlight[0]
 	}
 	return nil
 }
@@ -210,6 +184,7 @@ func (p *appendPipeline) answered(m raft.AppendEntriesResponse, err error) (call
 	}
 	call = p.inFlight[0]
 	p.inFlight = slices.Delete(p.inFlight, 0, 1)
+	p.bytes -= entryBytes(call.request)
 	*call.response = m
 	call.finish(err)
 	if m.Success && m.Term <= call.request.Term {

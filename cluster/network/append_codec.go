@@ -73,15 +73,19 @@ func (e appendEncoder) request(m *raft.AppendEntriesRequest) error {
 }
 
 func (e appendEncoder) response(r raft.RPCResponse) error {
+	e.putResponse(r)
+	return e.Flush()
+}
+
+func (e appendEncoder) putResponse(r raft.RPCResponse) {
 	m, ok := r.Response.(*raft.AppendEntriesResponse)
 	if r.Error != nil || !ok {
 		e.field(fmt.Append(nil, "entries refused: ", r.Error))
-		return e.Flush()
+		return
 	}
 	e.field(nil)
 	e.header(m.RPCHeader)
 	e.numbers(m.Term, m.LastLog, bit(m.Success), bit(m.NoRetryBackoff))
-	return e.Flush()
 }
 
 func bit(b bool) uint64 {
