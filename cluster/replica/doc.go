@@ -10,7 +10,8 @@
 // engine stores messages in blocks, which are batches of encoded messages (records) with
 // consecutive offsets. It submits operations such as "store this block" and "delete this block" to
 // a [LeaderLog], which packs the operations of all queues into Raft entries. An operation completes
-// when any majority of the members has synced its entry. In a steady flow, the followers beyond that
+// when any majority of the members has synced its entry. Entries follow each other at the pace of the
+// disks, without waiting for earlier commits (flight.go). In a steady flow, the followers beyond that
 // majority get entries in batches (spare.go). The queues in one entry share the large bodies that
 // they have in common, and a follower is sent such a body once for all entries (share.go).
 //
@@ -98,7 +99,8 @@
 //
 // # Limitations
 //
-//   - A follower syncs each AppendEntries request before it handles the next.
+//   - A follower syncs each AppendEntries request before it handles the next. Its transport merges
+//     those that arrive meanwhile.
 //   - Each compaction copies and writes the whole index, about 60 bytes per block.
 //   - A follower that needs a snapshot of quorum queues receives all messages and applies nothing
 //     meanwhile. It does not rewrite the blocks that its store already holds.

@@ -511,8 +511,7 @@ func (g *Group) begin() bool {
 
 // push keeps a lagging follower supplied. Raft sends one batch per wake-up, and then sleeps until
 // the next entry or CommitTimeout. So after a full batch push appends a no-op, which members ignore
-// because its term is 0. The proposer cannot do this: all its slots may be waiting for that
-// follower.
+// because its term is 0. The proposer cannot do this: it may be waiting for that follower.
 func (g *Group) push() {
 	var e encoder
 	e.begin(header{})

@@ -107,7 +107,7 @@ func (r *LeaderLog) add(op *block.Op) bool {
 	r.ops, r.bytes = append(r.ops, op), r.bytes+int(op.Desc.Size)
 	switch {
 	case r.urgent:
-		return r.bytes >= pipelineBytes
+		return r.bytes >= maxEntry
 	case !op.Lazy:
 		r.urgent = true
 	case r.lazy == nil:

@@ -4,34 +4,75 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/raftlag"
 )
 
 func TestProposeByWhatIsInFlight(t *testing.T) {
 	for _, c := range []struct {
-		inFlight, size int
+		name           string
+		entries, bytes int // in flight
+		size           int
 		lazy           bool
 		after          time.Duration
 		want           bool
-	}{{0, 16, false, 0, true}, {1, 16, false, time.Hour, false}, {1, pipelineBytes, false, 0, true},
-		{0, 16, true, lazyPause - 1, false}, {0, 16, true, lazyPause, true}} {
+	}{
+		{name: "alone", size: 16, want: true},
+		{name: "just behind another", entries: 1, size: 16, after: minGap - 1},
+		{name: "one gap behind another", entries: 1, size: 16, after: minGap, want: true},
+		{name: "full", entries: 1, size: maxEntry, want: true},
+		{name: "too many entries", entries: maxProposals, size: maxEntry, after: time.Hour},
+		{name: "too many bytes", entries: 1, bytes: maxFlight, size: maxEntry, after: time.Hour},
+		{name: "lazy", size: 16, lazy: true, after: lazyPause - 1},
+		{name: "lazy for long", size: 16, lazy: true, after: lazyPause, want: true},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &proposer{r: newLeaderLog(nil, 1), slots: make(chan struct{}, 1)}
-			for range c.inFlight {
-				p.slots <- struct{}{}
-			}
-			for range 2 { // the second round reuses the timer
+			p := newProposer(newLeaderLog(&Group{opts: Options{Now: func() int64 { return 1 }}, member: &member{lag: raftlag.New(raftlag.Options{})}}, 1))
+			defer p.timer.Stop()
+			for range 2 { // the second round reuses the timers
+				for range c.entries {
+					p.flight.add(c.bytes, time.Now())
+				}
 				op := put(0, 1, c.size)
 				op.Lazy = c.lazy
 				p.r.Submit(op)
+				if !c.lazy {
+					<-p.r.wake
+				}
+				waited := !p.due()
 				time.Sleep(c.after)
 				synctest.Wait()
-				if got := p.due(); got != c.want {
-					t.Errorf("%+v: due is %t", c, got)
-				} else if got {
+				woken := len(p.r.wake) > 0
+				if got := p.due(); got != c.want || woken != (got && waited) {
+					t.Errorf("%s: due is %t, and woken %t", c.name, got, woken)
+				}
+				if woken {
 					<-p.r.wake
 				}
 				p.r.take()
+				for range c.entries {
+					p.flight.remove(c.bytes, 0)
+				}
 			}
 		})
+	}
+}
+
+func TestGapFollowsRoundTripAndSync(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		name               string
+		commit, sync, want time.Duration
+	}{
+		{"quick network and disks", ms / 4, ms / 10, minGap},
+		{"slow disks", 25 * ms, 10 * ms, 10 * ms},
+		{"a slow disk at the leader", 4 * ms, 500 * ms, 2 * ms},
+		{"distant followers", 320 * ms, ms, 10 * ms},
+	} {
+		f, now := flight{commit: c.commit}, time.Now()
+		f.add(1, now)
+		if got := f.wait(now, c.sync); got != c.want {
+			t.Errorf("%s: entries are %v apart, want %v", c.name, got, c.want)
+		}
 	}
 }
