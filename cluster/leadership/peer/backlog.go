@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// maxInFlight is how many bytes of publications may be in flight before publishers are paused.
-	// A fast link carries this much in a few milliseconds.
+	// maxInFlight is how many bytes of publications may be in flight, beyond those that the link
+	// carries in a round trip, before publishers are paused. A fast link needs a few milliseconds for it.
 	maxInFlight = 512 << 10
 	// reportedBytes is how much the server reads before it must report progress. It is below
 	// maxInFlight/2, where publishers resume.
@@ -23,12 +23,16 @@ type backlog struct {
 	bytes int
 	told  bool // the other node reports what it reads; older releases do not
 	held  []queue.Flow
+	wire  wireGauge
 }
+
+func (b *backlog) limit() int { return maxInFlight + b.wire.bytes }
 
 // add counts p, and pauses its publisher if the backlog is too large.
 func (b *backlog) add(p *queue.Publication) {
+	b.wire.sent(b.bytes, b.bytes+p.Block.Size())
 	b.bytes += p.Block.Size()
-	if b.told && b.bytes > maxInFlight && p.Flow != nil {
+	if b.told && b.bytes > b.limit() && p.Flow != nil {
 		p.Flow.Done(-holdBytes)
 		b.held = append(b.held, p.Flow)
 	}
@@ -36,7 +40,9 @@ func (b *backlog) add(p *queue.Publication) {
 
 // remove subtracts bytes from the backlog and returns the publishers to resume.
 func (b *backlog) remove(bytes int) (free []queue.Flow) {
-	if b.bytes -= bytes; b.bytes <= maxInFlight/2 {
+	b.bytes -= bytes
+	b.wire.received(bytes)
+	if b.bytes <= b.limit()-maxInFlight/2 {
 		free, b.held = b.held, nil
 	}
 	return free
