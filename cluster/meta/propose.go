@@ -30,13 +30,16 @@ const (
 // proposeTimeout bounds how long Raft may take to accept an entry; being committed may take longer.
 const proposeTimeout = 10 * time.Second
 
-// maxInFlight bounds the batches in flight to Raft or to the leader. More would only make the
-// batches smaller.
-const maxInFlight = 4
+// maxInFlight bounds the batches in flight to Raft or to the leader. At one for each gatherTime, they
+// cover a commit between distant nodes.
+const maxInFlight = 32
+
+// promptForwards is how many batches a follower sends to the leader without gathering commands.
+const promptForwards = 4
 
 // gatherTime is how long a batch in flight holds up the leader's next. Each entry costs every member
-// a sync, so overlapping them pays only if the disk or the network is slow. A follower forwards at
-// once, or its commands would wait twice and miss an entry.
+// a sync, so overlapping them pays only if the disk or the network is slow. A follower forwards its
+// first batches at once, or its commands would wait twice and miss an entry.
 const gatherTime = 10 * time.Millisecond
 
 // While there is no leader, proposals are tried again after pauses from minPause to maxPause, and
@@ -264,7 +267,7 @@ func (g *Group) collect() {
 			case <-g.stop:
 				return
 			}
-			if g.IsLeader() {
+			if g.IsLeader() || len(slots) >= promptForwards {
 				tasks.SleepUnless(answered, gatherTime-time.Since(sent))
 			}
 		}
