@@ -59,7 +59,7 @@ func (h *History) CountBooked(q *Queue, b Books) {
 	defer h.Unlock()
 	_, strays := h.strays(q)
 	lacking := max(0, len(b.Entries)-int(b.Entered)) + max(0, int(strays)-int(b.Unroutable))
-	h.Tally.add("booked", Count{Cases: len(b.Entries) + int(strays), Excused: lacking})
+	h.Tally.add("booked", Count{Cases: len(b.Entries) + int(strays), Excused: lacking, Needed: lacking})
 }
 
 // surelyBooked counts the entries that no later fault can have taken from the books.

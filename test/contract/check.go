@@ -152,7 +152,8 @@ func (h *History) breaks(q *Queue, rules func(*checker)) bool {
 
 // judge counts a case of a rule, and reports it unless it is ok or excused.
 func (c *checker) judge(rule string, ok, excused bool, what string, ids ...string) {
-	if c.counts.count(rule, excused); !ok && !excused {
+	c.counts.count(rule, ok, excused)
+	if !ok && !excused {
 		c.report(rule, what, ids...)
 	}
 }
@@ -175,7 +176,9 @@ func (c *checker) report(rule, what string, ids ...string) {
 // checkOrigins requires a publish for each delivery.
 func (c *checker) checkOrigins() {
 	for _, d := range slices.Concat(c.Deliveries, c.Letters, c.Restored, c.Reread) {
-		if c.counts.count("foreign", false); c.sent[d.ID] == nil {
+		published := c.sent[d.ID] != nil
+		c.counts.count("foreign", published, false)
+		if !published {
 			c.report("foreign", "nobody has published "+d.String())
 		}
 	}

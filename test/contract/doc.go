@@ -57,9 +57,10 @@
 // # Excuses
 //
 // The table in excuses.go says what an incident excuses, for the clients of which node, for which
-// type of queue and for how long. The [Tally] shows how many cases each rule has judged, and how many
-// it has excused. [Series.Weaknesses] says where that is too many. A driver that sees each [Exit]
-// narrows the excuses for losses to the messages that a queue has let go of.
+// type of queue and for how long. The [Tally] shows how many cases each rule has judged, how many
+// had an excuse, and how many have needed it. [Series.Weaknesses] says where too many had one. A
+// driver that sees each [Exit] narrows the excuses for losses to the messages that a queue has let
+// go of.
 //
 // A rule never puts a fault into its condition for success. It passes it as the excuse, and asks only
 // for faults in the life of the message. A widened rule needs a row in planted_test.go, with a

@@ -287,7 +287,8 @@ func (c *checker) checkProperties() {
 	for _, d := range slices.Concat(c.Deliveries, c.Letters, c.Restored, c.Reread) {
 		for name, got := range d.Properties {
 			if want, ok := c.first(d.ID).Properties[name]; ok {
-				if c.counts.count("altered", false); got != want {
+				c.counts.count("altered", got == want, false)
+				if got != want {
 					c.report("altered", fmt.Sprintf("%s got the %s %q, not %q", d.By.Name, name, got, want), d.ID)
 				}
 			}

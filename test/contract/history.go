@@ -78,7 +78,8 @@ func (h *History) Violate(rule, format string, args ...any) {
 
 // Judge counts a case of a rule that a driver checks by itself. A case that is not excused must be ok.
 func (h *History) Judge(rule string, ok, excused bool, format string, args ...any) {
-	if h.Locked(func() { h.Tally.count(rule, excused) }); !ok && !excused {
+	h.Locked(func() { h.Tally.count(rule, ok, excused) })
+	if !ok && !excused {
 		h.Violate(rule, format, args...)
 	}
 }

@@ -24,7 +24,7 @@ func (c *checker) checkLosses() {
 		}
 		arrived, excused := c.account(p)
 		arrived = arrived || reread[id] != nil
-		if !arrived && !excused && trimmed > 0 {
+		if !arrived && !excused && trimmed > 0 && !c.readPast(p) {
 			excused, trimmed = true, trimmed-1
 		}
 		c.judge("lost", arrived, excused, "a confirmed message is gone", id)

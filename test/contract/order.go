@@ -105,7 +105,7 @@ func (c *checker) checkGroups() {
 				ok = false
 			}
 		}
-		c.counts.count("shared", ok && len(held[key]) > 0)
+		c.counts.count("shared", len(held[key]) == 0, ok && len(held[key]) > 0)
 		held[key] = append(held[key], d)
 	}
 }

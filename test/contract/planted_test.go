@@ -97,6 +97,10 @@ var tolerances = map[string]tolerance{
 		s.Reread = s.Reread[1:]
 		s.Reread[0].Span = either(planted, at(14), at(13))
 	}},
+	"a stream drops what nobody has read in time": {"lost", Traits{Type: Stream, MaxAge: 5 * time.Second}, true, func(s *sample, planted bool) {
+		s.Publishes[0].Span = either(planted, at(5), at(7))
+		s.Deliveries, s.Reread = s.Deliveries[1:], s.Reread[1:]
+	}},
 	"a successor lacks what was dropped with cause": {"promoted", Traits{Type: Quorum, TTL: 3 * time.Second}, false, func(s *sample, planted bool) {
 		s.vanish(Exit{Dropped: either(planted, seconds(12), seconds(11))})
 		s.promote()

@@ -129,15 +129,6 @@ func (c *checker) unreadAtSuccessor() (unread int, counted bool) {
 	return int(last%promotionGap) + 1 - len(read), last >= promotionGap
 }
 
-// readPast reports whether a reader of a stream has got a later message before p was old enough to go.
-func (c *checker) readPast(p *Publish) bool {
-	successor := c.Promotion.Succeeds(p.By.Node, p.To)
-	return c.direct(p) && !c.MaxSize && slices.ContainsFunc(c.Deliveries, func(d *Delivery) bool {
-		young := p.To < d.From && !c.lasted(Span{c.first(p.ID).From, d.From}, c.MaxAge)
-		return young && c.bySuccessor(d) == successor && c.sent[d.ID] != nil && c.first(d.ID).From > p.To
-	})
-}
-
 // checkAcrossPromotion applies the rules that hold although messages come twice and in another order.
 func (c *checker) checkAcrossPromotion() {
 	c.checkProperties()

@@ -24,7 +24,7 @@ func TestRetentionExcusesOnlyUnreadOffsetsAfterPromotion(t *testing.T) {
 		s.Deliveries[1] = &Delivery{Span: at(30), ID: "b", By: &Connection{Span: at(30), Node: "far"}, Offset: c.offset}
 		h := History{Queues: []*Queue{&s.Queue}, Promotion: &Promotion{Span: at(20), Nodes: []string{"far"}, Complete: 15 * time.Second}}
 		h.Check()
-		if (len(h.Violations) > 0) != c.lost || h.Tally["lost"] != (Count{Cases: 3, Excused: c.excused}) {
+		if (len(h.Violations) > 0) != c.lost || h.Tally["lost"] != (Count{Cases: 3, Excused: c.excused, Needed: min(c.excused, 1)}) {
 			t.Errorf("%s: got %v and %+v, want lost=%t and %d excused", name, h.Violations, h.Tally["lost"], c.lost, c.excused)
 		}
 	}

@@ -92,7 +92,7 @@ func (c *checker) checkReturns() {
 			if len(later) > 0 && o.To > later[0].From && (!c.RealTime || o.To > later[0].From+c.clockError()) {
 				c.judge("shared", false, c.mayFollow(later[0], o), "two consumers held a message", id)
 			} else if !o.By.AutoAck {
-				c.counts.count("shared", c.mayReturn(o, o.To) || (!exhausted && c.copied(id, o.To)))
+				c.counts.count("shared", true, c.mayReturn(o, o.To) || (!exhausted && c.copied(id, o.To)))
 			}
 			if o.Outcome != Acked && o.Outcome != Rejected {
 				continue
@@ -103,8 +103,10 @@ func (c *checker) checkReturns() {
 			excused := c.mayReturn(o, Never) || !exhausted && c.copied(id, Never) && slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
 				return conn.Prefetch > 0 && conn.To > o.From && c.mayGetCopy(conn, o.Relayed, o)
 			})
-			if c.counts.count("again", excused); o.Outcome == Acked && c.replicated(o.To) && !o.By.AutoAck && !c.outlived(o, Never) {
-				c.counts.count(QuorumAcks, excused)
+			stayed := !slices.ContainsFunc(later, func(d *Delivery) bool { return o.To <= d.From })
+			c.counts.count("again", stayed, excused)
+			if o.Outcome == Acked && c.replicated(o.To) && !o.By.AutoAck && !c.outlived(o, Never) {
+				c.counts.count(QuorumAcks, stayed, excused)
 			}
 			for _, d := range c.dead[id] {
 				// The letter may come first, from a queue that then forgets its removal.
@@ -197,7 +199,8 @@ func (c *checker) checkMarks() {
 			marked++
 		}
 	}
-	c.counts.add("marked", Count{Cases: len(c.got), Excused: min(max(0, marked-allowed), byFaults)})
+	excused := min(max(0, marked-allowed), byFaults)
+	c.counts.add("marked", Count{Cases: len(c.got), Excused: excused, Needed: excused})
 	if most := allowed + byFaults; marked > most {
 		c.report("marked", fmt.Sprintf("%d messages were marked at their first delivery, and at most %d can have been on their way", marked, most))
 	}

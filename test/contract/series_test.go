@@ -11,11 +11,11 @@ func TestWeaknesses(t *testing.T) {
 		tally Tally
 		weak  int
 	}{
-		{Tally{"lost": {100, 49}, QuorumAcks: {100, 9}}, 0},
-		{Tally{"order": {100, 0}}, 1},
-		{Tally{"lost": {100, 51}}, 1},
-		{Tally{"lost": {1, 0}, "order": {1, 1}}, 1},
-		{Tally{"lost": {1, 0}, QuorumAcks: {100, 11}}, 1},
+		{Tally{"lost": {Cases: 100, Excused: 49}, QuorumAcks: {Cases: 100, Excused: 9}}, 0},
+		{Tally{"order": {Cases: 100, Excused: 0}}, 1},
+		{Tally{"lost": {Cases: 100, Excused: 51}}, 1},
+		{Tally{"lost": {Cases: 1, Excused: 0}, "order": {Cases: 1, Excused: 1}}, 1},
+		{Tally{"lost": {Cases: 1, Excused: 0}, QuorumAcks: {Cases: 100, Excused: 11}}, 1},
 	} {
 		if got := slices.Repeat(Series{c.tally}, 20).Weaknesses([]string{"lost"}); len(got) != c.weak {
 			t.Errorf("got %q, want %d weaknesses in\n%v", got, c.weak, c.tally)
@@ -28,10 +28,10 @@ func TestStandbyWeaknesses(t *testing.T) {
 		tally Tally
 		weak  int
 	}{
-		{Tally{"lost": {100, 15}, Switched: {1, 0}}, 0},
-		{Tally{"lost": {100, 16}, "rescued": {100, 16}, Switched: {1, 0}}, 2},
-		{Tally{"lost": {1, 0}, Switched: {1000, 1}}, 1},
-		{Tally{SwitchedAmidFaults: {1, 0}}, 2},
+		{Tally{"lost": {Cases: 100, Excused: 15}, Switched: {Cases: 1, Excused: 0}}, 0},
+		{Tally{"lost": {Cases: 100, Excused: 16}, "rescued": {Cases: 100, Excused: 16}, Switched: {Cases: 1, Excused: 0}}, 2},
+		{Tally{"lost": {Cases: 1, Excused: 0}, Switched: {Cases: 1000, Excused: 1}}, 1},
+		{Tally{SwitchedAmidFaults: {Cases: 1, Excused: 0}}, 2},
 	} {
 		if got := slices.Repeat(Series{c.tally}, 20).StandbyWeaknesses([]string{"lost"}); len(got) != c.weak {
 			t.Errorf("got %q, want %d weaknesses in\n%v", got, c.weak, c.tally)
@@ -45,7 +45,7 @@ func lumpySeries(rng *rand.Rand, share float64) (s Series) {
 	for range 100 {
 		cases := either(rng.IntN(5) == 0, 200, 1000)
 		excused := either(rng.IntN(3) == 0, 3*share*rng.Float64(), 0)
-		s = append(s, Tally{QuorumAcks: {cases, int(excused*float64(cases) + 0.5)}})
+		s = append(s, Tally{QuorumAcks: {Cases: cases, Excused: int(excused*float64(cases) + 0.5)}})
 	}
 	return s
 }
@@ -60,7 +60,7 @@ func TestChanceBreaksNoBound(t *testing.T) {
 	if s := lumpySeries(rng, 0.33); s.Weaknesses(nil) == nil {
 		t.Errorf("a rule passes far above its bound:\n%v", s.Sum())
 	}
-	s := append(lumpySeries(rng, 0.1), Tally{QuorumAcks: {1e6, 1e6}})
+	s := append(lumpySeries(rng, 0.1), Tally{QuorumAcks: {Cases: 1e6, Excused: 1e6}})
 	if weak := s.Weaknesses(nil); weak != nil {
 		t.Errorf("one run decides a series: %q", weak)
 	}

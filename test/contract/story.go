@@ -34,6 +34,7 @@ func (h *History) CheckStory(q *Queue, s Story) {
 // publish, ack or rejection that no client has made.
 func (c *checker) checkStory(id string, story Story) {
 	told, least, most := map[Step]int{}, map[Step]int{}, map[Step]int{}
+	excusable := map[Step]int{}
 	for _, e := range story.Steps {
 		told[e]++
 	}
@@ -42,7 +43,7 @@ func (c *checker) checkStory(id string, story Story) {
 		switch {
 		case !owed:
 		case excused || c.inGap(story, s.Node, when):
-			c.counts.count("history", true)
+			excusable[s]++
 		default:
 			least[s]++
 		}
@@ -56,6 +57,9 @@ func (c *checker) checkStory(id string, story Story) {
 		settled := d.Outcome != Open && d.By.To > d.To+lateTime && !d.By.AutoAck
 		unheard := c.takenBack(d, Never) || c.Disturbed(Span{d.From, d.To + lateTime})
 		saw(Step{string(d.Outcome), d.By.Node}, Span{d.From - lateTime, d.To + lateTime}, settled, unheard)
+	}
+	for s, n := range excusable {
+		c.counts.add("history", Count{Cases: n, Excused: n, Needed: min(n, max(0, least[s]+n-told[s]))})
 	}
 	for s, n := range least {
 		c.judge("history", told[s] >= n, false, fmt.Sprintf("%v is missing from %v", s, story), id)

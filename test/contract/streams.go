@@ -39,6 +39,15 @@ func (c *checker) trimmedUnread() int {
 	return int(min(first, end)) - len(seen)
 }
 
+// readPast reports whether a reader of a stream has got a later message before p was old enough to go.
+func (c *checker) readPast(p *Publish) bool {
+	successor := c.Promotion.Succeeds(p.By.Node, p.To)
+	return c.direct(p) && !c.MaxSize && slices.ContainsFunc(c.Deliveries, func(d *Delivery) bool {
+		young := p.To < d.From && !c.lasted(Span{c.first(p.ID).From, d.From}, c.MaxAge)
+		return young && c.bySuccessor(d) == successor && c.sent[d.ID] != nil && c.first(d.ID).From > p.To
+	})
+}
+
 // checkStream requires that all clients of a stream have written and read one log.
 func (c *checker) checkStream() {
 	at, of := map[int64]string{}, map[string]int64{}
@@ -69,7 +78,8 @@ func (c *checker) checkReaders(at map[int64]string) {
 		// Messages go on ageing after the last readers have begun.
 		gone := d.Offset <= first || c.MaxAge > 0 && known && d.From > c.Reread[0].From
 		trimmed := d.Offset > want && gone && (c.MaxSize || !known || c.lasted(Span{c.first(before).From, d.From}, c.MaxAge))
-		if c.counts.count("gap", trimmed); d.Offset > want && !trimmed || d.Offset < want && !d.Resumed {
+		c.counts.count("gap", d.Offset <= want, trimmed)
+		if (d.Offset > want && !trimmed) || (d.Offset < want && !d.Resumed) {
 			c.report("gap", fmt.Sprintf("%s should have got the offset %d, not %d", d.By.Name, want, d.Offset), d.ID)
 		}
 		next[d.By.Client] = d.Offset + 1
@@ -86,11 +96,13 @@ func (c *checker) checkAppends(at map[int64]string) {
 		if p.Outcome != Confirmed || !c.direct(p) {
 			continue
 		}
+		o := next[p.By]
+		overtakes := o != nil && o.Serial < p.Serial
 		if c.copied(p.ID, Never) {
-			c.counts.count("order", true)
+			c.counts.count("order", !overtakes && (earliest == nil || earliest.To >= p.From), true)
 			continue
 		}
-		if o := next[p.By]; o != nil && o.Serial < p.Serial {
+		if overtakes {
 			c.report("order", "a message precedes an earlier one of its writer", p.ID, o.ID)
 		} else if earliest != nil {
 			c.judge("order", earliest.To >= p.From, false, "a message precedes one that was confirmed before it was written", p.ID, earliest.ID)

@@ -18,7 +18,7 @@ func (l *lane) clients(kinds parts) parts {
 }
 
 // promptReader is the role of a consumer that keeps up with a stream. Without it, retention would remove
-// most of a backlog unread, and no rule could tell that from a loss in a switchover.
+// most of a backlog unread, and no rule could tell that from a loss.
 const promptReader = "prompt-reader"
 
 func (w *world) consume(l *lane, kind part, role, vhost, queue string, into *[]*contract.Delivery) *consumer {
@@ -46,7 +46,7 @@ func (w *world) startLanes() {
 		for _, kind := range l.clients(consumers) {
 			w.consume(l, kind, string(kind), l.vhost, mainQueue, &l.Deliveries)
 		}
-		if l.has(retention) && w.plans(standby) {
+		if l.has(retention) {
 			w.consume(l, consume091, promptReader, l.vhost, mainQueue, &l.Deliveries)
 		}
 	}
