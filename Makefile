@@ -45,10 +45,12 @@ criteria:
 e2e:
 	.ci/run e2e e2elong
 
-# Random features and faults on fake time; see test/simulation/doc.go.
+# Random features and faults on fake time; see test/simulation/doc.go. With SCHEDULE=1, a seed replays.
 .PHONY: simulate
 simulate:
-	go test -C test/simulation -v -timeout 0 -run TestSeeds -seeds $(or $(SEEDS),100) $(SIMULATE)
+	$(if $(SCHEDULE),go run ./test/simulation/overlay bin/overlay)
+	go test -C test/simulation $(if $(SCHEDULE),-overlay "$(CURDIR)/bin/overlay/overlay.json") -v -timeout 0 \
+		-run 'TestSeeds$$' -seeds $(or $(SEEDS),100) $(if $(SCHEDULE),-schedule $(SCHEDULE)) $(SIMULATE)
 
 # How many random small bugs the tests catch: make mutants SEED=7 MUTANTS='-n 20 -match ^store/'
 .PHONY: mutants

@@ -4,13 +4,21 @@
 //	make simulate SEEDS=1000                          new seeds, and which pairs of parts have met
 //	make simulate SEEDS=1 SIMULATE='-seed 7'          one seed again
 //	make simulate SIMULATE='-with leases -with kill'  only scenarios with these parts
+//	make simulate SIMULATE=-mixed                     a quarter of the seeds with a standby
+//	make simulate SCHEDULE=1                          runs that replay
 //	make simulate SIMULATE='-run TestReplay -replay DIR'
 //
 // A seed chooses three lanes and a schedule of faults and operations. A lane is a virtual host with a
-// queue, publishers, consumers and features. parts.go and events.go list all choices. A seed does
-// not fix the order of goroutines, so a failure may need several runs to appear again. Its scenario,
-// history and logs are saved, and so are those of the smallest scenario that still broke the same
-// rule. Copy that scenario to testdata with the fix.
+// queue, publishers, consumers and features. parts.go and events.go list all choices. A series goes
+// on after a failure, and lists all in the end. A failure's scenario, history and logs are saved, and so
+// are those of the smallest scenario that still broke the same rule. Copy that to testdata with the fix.
+//
+// A seed alone does not fix the order of goroutines. SCHEDULE is a second seed for that and for all other
+// chance, and builds the tests with an overlay for Go's runtime (package overlay). The same seeds then
+// give the same history, which "-run TestSameHistory" checks. That holds for one version of the code. Prints
+// that take no lock change no history, but a fix does: try it with "-schedules 20", which also
+// applies to "-run TestSaved -saved". A schedule switches goroutines only where they wait or yield, so only
+// runs without one can meet a data race.
 //
 // The seed also draws the limits and times of each lane (values.go). In half of the seeds, faults and
 // moves come right after a settlement (aim.go). A round trip between two nodes takes 0 to 100 ms.

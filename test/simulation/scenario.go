@@ -20,12 +20,13 @@ const (
 	eventsEnd  = 18 * time.Second // no event is planned to begin later
 )
 
-// A scenario is what a seed chooses. It fixes the load and the faults, but not the order in which
-// goroutines run.
+// A scenario is what a seed chooses. It fixes the load and the faults.
 type scenario struct {
-	Seed   uint64
-	Lanes  map[string]parts // by virtual host
-	Events []event
+	Seed uint64
+	// Schedule, unless it is 0, fixes all other chance in a program that has the overlay.
+	Schedule uint64           `json:",omitempty"`
+	Lanes    map[string]parts // by virtual host
+	Events   []event
 	// Latency slows all disks and links between nodes, so that faults meet work in progress.
 	Latency time.Duration
 	// RoundTrip, unless it is 0, takes the place of Latency on the links between the nodes of a site.

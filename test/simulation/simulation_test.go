@@ -2,13 +2,11 @@ package simulation
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -19,7 +17,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/brokerd/brokerd/test/contract"
-	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -28,7 +25,7 @@ var (
 	firstSeed = flag.Uint64("seed", 0, "the first of them; 0 chooses one at random")
 	failures  = flag.String("failures", filepath.Join(os.TempDir(), "brokerd-simulation"), "where failed runs are kept")
 	tries     = flag.Int("tries", 2, "how often a smaller scenario runs while a failure is reduced; 0 reduces none")
-	replay    = flag.String("replay", "", "run the scenario in this directory, and leave the history there")
+	mixed     = flag.Bool("mixed", false, "give a quarter of the seeds a standby")
 	saved     = flag.Bool("saved", false, "run the scenarios in testdata")
 )
 
@@ -45,173 +42,135 @@ func init() {
 // counted are the parts whose seeds the summary of a series counts.
 var counted = slices.Concat(commands, recoveries, endings, habits, laggingCuts, parts{broadcast, undone, topologyFiles, backUp, finishUpgrade})
 
-var fixedSeeds = []uint64{1, 2, 3, 4}
+// fixedSeeds is how many seeds from 1 on run without -seeds.
+const fixedSeeds = 4
 
-// The files of a run.
-const (
-	scenarioFile = "scenario.json"
-	resultFile   = "result.json"
-	historyFile  = "history.txt"
-	logFile      = "nodes.log"
-	outputFile   = "output.txt"
-)
-
-type result struct {
-	Violations []contract.Violation
-	Done       []event // those that were carried out, with their real times
-	Transfers  transfers
-	Confirmed  int
-	Tally      contract.Tally
+// A trial is a scenario, and the parts in focus with which its seed has chosen it.
+type trial struct {
+	scenario
+	focus parts
 }
 
-func (r result) breaks(rule string) bool {
-	return slices.ContainsFunc(r.Violations, func(v contract.Violation) bool { return v.Rule == rule })
+// trials returns what the flags ask for.
+func trials(t *testing.T) (list []trial) {
+	first, count := cmp.Or(*firstSeed, rand.Uint64N(1e9)), *seeds
+	if count == 0 {
+		first, count = 1, fixedSeeds
+	}
+	for seed := first; seed < first+count; seed++ {
+		with := focus
+		if *mixed && !with.has(standby) && (scenario{Seed: seed}).random("mixed").IntN(4) == 0 {
+			with = append(slices.Clone(with), standby)
+		}
+		for _, s := range scheduled(t, newScenario(seed, with)) {
+			list = append(list, trial{s, with})
+		}
+	}
+	return list
 }
 
-func fromJSON(path string, v any) error {
-	b, err := os.ReadFile(path)
-	return cmp.Or(err, json.Unmarshal(b, v))
+// inParallel calls f with each trial, in as many goroutines as there are processors.
+func inParallel(list []trial, f func(trial)) {
+	var all errgroup.Group
+	all.SetLimit(runtime.GOMAXPROCS(0))
+	for _, tr := range list {
+		all.Go(func() error { f(tr); return nil })
+	}
+	_ = all.Wait() // f has no error
 }
 
-// TestReplay is the process of one run.
-func TestReplay(t *testing.T) {
-	if *replay == "" {
-		t.Skip("needs -replay")
-	}
-	w := new(world)
-	if err := fromJSON(filepath.Join(*replay, scenarioFile), &w.scenario); err != nil {
-		t.Fatal(err)
-	}
-	save := func(name string, b []byte) {
-		if err := os.WriteFile(filepath.Join(*replay, name), b, 0o600); err != nil {
-			t.Error(err)
-		}
-	}
-	defer func() {
-		w.noteWitnessed()
-		w.CheckAborted()
-		r := result{Violations: w.Violations, Tally: w.Tally}
-		for _, i := range w.Incidents {
-			if i.Err == nil {
-				r.Done = append(r.Done, event{Part: part(i.Name), At: i.From, For: i.To - i.From})
-			}
-		}
-		for _, l := range w.lanes {
-			r.Confirmed += len(slices.DeleteFunc(slices.Clone(l.Publishes), func(p *contract.Publish) bool { return p.Outcome != contract.Confirmed }))
-		}
-		for _, v := range r.Violations {
-			t.Errorf("%s: %s", v.Rule, v.Detail)
-		}
-		save(historyFile, []byte(w.History.String()))
-		if w.cluster != nil {
-			r.Transfers = transfersIn(w.log())
-			save(logFile, []byte(w.log()))
-		}
-		save(resultFile, toJSON(r))
-	}()
-	testcluster.Run(t, w.run)
+// summary is what the runs of a series have shown.
+type summary struct {
+	sync.Mutex
+	met           coverage
+	plain, paired contract.Series // of the runs that have passed, without and with a standby
+	messages      int
+	snapshots     transfers
+	had           map[part]int
+	findings      []string
 }
 
-// simulate runs a scenario in a process of its own, so that a panic is a result like any other, and
-// all memory is that of the run. It moves the files of a failure to keep, unless that is empty.
-func simulate(t *testing.T, s scenario, keep string, environment ...string) (r result) {
-	dir := t.TempDir()
-	defer os.RemoveAll(dir)
-	if err := os.WriteFile(filepath.Join(dir, scenarioFile), toJSON(s), 0o600); err != nil {
-		t.Error(err)
+func (sum *summary) add(tr trial, r result) {
+	if len(r.Violations) > 0 {
+		v := r.Violations[0]
+		detail, _, _ := strings.Cut(strings.TrimSpace(v.Detail), "\n")
+		sum.findings = append(sum.findings, fmt.Sprintf("%s: %.200s\n\t%s", v.Rule, detail, tr.command()))
+		return
 	}
-	// One thread is the fastest. Two also interleave goroutines between their waits.
-	threads := 1
-	if s.Seed%8 == 0 {
-		threads = 2
+	sum.met.add(tr.scenario, r.Done)
+	if tr.plans(standby) {
+		sum.paired = append(sum.paired, r.Tally)
+	} else {
+		sum.plain = append(sum.plain, r.Tally)
 	}
-	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestReplay$", "-test.timeout=10m", "-replay", dir)
-	child.Env = slices.Concat(os.Environ(), environment, []string{fmt.Sprint("GOMAXPROCS=", threads), "GOGC=300"})
-	output, err := child.CombinedOutput()
-	if err = cmp.Or(err, fromJSON(filepath.Join(dir, resultFile), &r)); err != nil && len(r.Violations) == 0 {
-		r.Violations = []contract.Violation{{Rule: "crash", Detail: fmt.Sprintf("%v\n%.800s", err, output)}}
-	}
-	if err != nil && keep != "" {
-		if err := errors.Join(os.WriteFile(filepath.Join(dir, outputFile), output, 0o600), os.RemoveAll(keep), os.CopyFS(keep, os.DirFS(dir))); err != nil {
-			t.Error(err)
+	for _, p := range counted {
+		if (scenario{Events: r.Done}).plans(p) || (tr.plans(p) && (lasting.has(p) || habits.has(p))) {
+			sum.had[p]++
 		}
 	}
-	return r
+	sum.had[rabbitMode] += given(tr.RabbitMode, 1)
+	sum.snapshots.add(r.Transfers)
+	sum.messages += r.Confirmed
 }
+
+func (sum *summary) passed() int { return len(sum.plain) + len(sum.paired) }
 
 func TestSeeds(t *testing.T) {
 	if *seeds == 0 && !testwait.Thorough() {
 		t.Skip("needs -seeds or THOROUGH=1")
 	}
-	list := fixedSeeds
-	if *seeds > 0 {
-		list = []uint64{cmp.Or(*firstSeed, rand.Uint64N(1e9))}
-		for i := range *seeds - 1 {
-			list = append(list, list[i]+1)
+	list, sum := trials(t), summary{met: coverage{}, had: map[part]int{}}
+	inParallel(list, func(tr trial) {
+		dir := filepath.Join(*failures, tr.named(fmt.Sprint(tr.Seed)))
+		r := simulate(t, tr.scenario, dir)
+		if len(r.Violations) > 0 {
+			t.Logf("to run it again: %s", tr.command())
+			explain(t, tr.scenario, r.Violations[0], dir)
 		}
-	}
-	var mu sync.Mutex
-	met, passed, messages := coverage{}, 0, 0
-	var series contract.Series
-	var snapshots transfers
-	had := map[part]int{}
-	var all errgroup.Group
-	all.SetLimit(runtime.GOMAXPROCS(0))
-	for _, seed := range list {
-		all.Go(func() error {
-			s, dir := newScenario(seed, focus), filepath.Join(*failures, fmt.Sprint(seed))
-			r := simulate(t, s, dir)
-			if len(r.Violations) > 0 {
-				explain(t, s, r.Violations[0], dir)
-				return nil
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			met.add(s, r.Done)
-			series = append(series, r.Tally)
-			for _, p := range counted {
-				if (scenario{Events: r.Done}).plans(p) || (s.plans(p) && (lasting.has(p) || habits.has(p))) {
-					had[p]++
-				}
-			}
-			had[rabbitMode] += given(s.RabbitMode, 1)
-			snapshots.add(r.Transfers)
-			passed, messages = passed+1, messages+r.Confirmed
-			if passed%seriesLength == 0 {
-				t.Logf("%d seeds have passed, with these weaknesses so far: %q", passed, weaknesses(series, len(list)))
-			}
-			return nil
-		})
-	}
-	_ = all.Wait() // the runs report to t
-	t.Logf("\n%v%v", series.Sum(), snapshots)
-	if len(list) >= seriesLength && passed == len(list) {
-		for _, weakness := range weaknesses(series, passed) {
+		sum.Lock()
+		defer sum.Unlock()
+		sum.add(tr, r)
+		if len(r.Violations) == 0 && sum.passed()%seriesLength == 0 {
+			t.Logf("%d seeds have passed, with these weaknesses so far: %q", sum.passed(), sum.weaknesses())
+		}
+	})
+	t.Logf("\n%v%v", slices.Concat(sum.plain, sum.paired).Sum(), sum.snapshots)
+	if len(sum.findings) == 0 {
+		for _, weakness := range sum.weaknesses() {
 			t.Error(weakness)
 		}
 	}
-	if len(had) > 0 {
-		t.Logf("passed seeds with: %v", had)
+	if len(sum.had) > 0 {
+		t.Logf("passed seeds with: %v", sum.had)
 	}
 	if *seeds > 0 {
-		table, pairs, possible := met.table()
-		t.Logf("%s%d of %d seeds from %d passed, with %d confirmed messages; %d of %d possible pairs have met",
-			table, passed, len(list), list[0], messages, pairs, possible)
+		table, pairs, possible := sum.met.table()
+		t.Logf("%s%d of %d runs from seed %d passed, with %d confirmed messages; %d of %d possible pairs have met",
+			table, sum.passed(), len(list), list[0].Seed, sum.messages, pairs, possible)
+	}
+	if len(sum.findings) > 0 {
+		t.Logf("findings:\n%s", strings.Join(sum.findings, "\n"))
 	}
 }
 
 // standbySeries is how many seeds it takes until each of standbyRules surely has a case.
 const standbySeries = 100
 
-// weaknesses describes where a series has proved too little. One with a narrower focus has no bounds.
-func weaknesses(series contract.Series, seeds int) []string {
-	switch {
-	case len(focus) == 0:
-		return series.Weaknesses(seriesRules)
-	case slices.Equal(focus, parts{standby}) && seeds >= standbySeries:
-		return series.StandbyWeaknesses(standbyRules)
+// weaknesses describes where a series has proved too little. One with a narrower focus has no bounds,
+// nor has one that repeats its seeds.
+func (sum *summary) weaknesses() (list []string) {
+	if len(without(focus, standby)) > 0 || *schedules > 1 {
+		return nil
 	}
-	return nil
+	// In a mixed series, chance decides which turns are left for each kind of seed.
+	stretch := 1 + given(*mixed, 4)
+	if len(sum.plain) >= stretch*seriesLength {
+		list = sum.plain.Weaknesses(seriesRules)
+	}
+	if len(sum.paired) >= stretch*standbySeries {
+		list = append(list, sum.paired.StandbyWeaknesses(standbyRules)...)
+	}
+	return list
 }
 
 // explain reports a failure, and reduces its scenario if the run has the time for that.
@@ -225,6 +184,7 @@ func explain(t *testing.T, s scenario, v contract.Violation, dir string) {
 			if simulate(t, smaller, dir+"-trial").breaks(v.Rule) {
 				return errors.Join(os.RemoveAll(dir+"-reduced"), os.Rename(dir+"-trial", dir+"-reduced")) == nil
 			}
+			smaller.Schedule += given[uint64](smaller.replays(), 1)
 		}
 		return false
 	})
@@ -247,9 +207,11 @@ func TestSaved(t *testing.T) {
 			if err := fromJSON(filepath.Join("testdata", f.Name()), &s); err != nil {
 				t.Fatal(err)
 			}
-			dir := filepath.Join(*failures, f.Name())
-			if r := simulate(t, s, dir); len(r.Violations) > 0 {
-				explain(t, s, r.Violations[0], dir)
+			for _, s := range scheduled(t, s) {
+				dir := filepath.Join(*failures, s.named(f.Name()))
+				if r := simulate(t, s, dir); len(r.Violations) > 0 {
+					explain(t, s, r.Violations[0], dir)
+				}
 			}
 		})
 	}
