@@ -29,7 +29,7 @@ func compileModule(t *testing.T, path string) (command, env []string, err error)
 // queues, senders use the second, and receivers the third.
 func TestAMQP10Clients(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	for _, c := range []struct {
 		name, path string
 		find       finder

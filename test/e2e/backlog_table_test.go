@@ -117,7 +117,7 @@ func TestBacklogTable(t *testing.T) {
 	for _, count := range []int{*backlogQueues, 100, 1} {
 		for _, kind := range []string{"classic", "quorum"} {
 			t.Run(fmt.Sprint(kind, "-", count), func(t *testing.T) {
-				g := newGroup(t, 3, withPatience)
+				g := newGroup(t, 3)
 				for _, m := range g.nodes {
 					m.set("memory.limit", fmt.Sprint(limit))
 					m.set("log.level", "info")

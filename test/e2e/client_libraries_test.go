@@ -108,7 +108,7 @@ func (l library) missing(t *testing.T, err error) {
 // nodes in turn.
 func TestClients(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, withPatience)
+	g := newGroup(t, 3)
 	for _, m := range g.nodes {
 		m.set("cluster.queue_leader_locator", "balanced")
 	}

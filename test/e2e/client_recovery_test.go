@@ -30,11 +30,7 @@ import (
 // when its node is back.
 func TestClientsRecover(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3)
-	for _, m := range g.nodes {
-		m.set("cluster.commit_timeout", patience.String()) // an election on a busy machine must not look like a failure
-	}
-	g.start()
+	g := startGroup(t, 3)
 	var workers []*worker
 	for _, l := range libraries {
 		if !l.worker {

@@ -346,7 +346,7 @@ func TestClusterLinks(t *testing.T) {
 // refuses changes, and afterwards all have the state of the majority.
 func TestClusterPartition(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withWires)
+	g := startGroup(t, 3, withWires, withQuickRefusals)
 	alone, one, two := g.nodes[0], g.nodes[1], g.nodes[2]
 	alone.led("alone", nil)
 	one.led("one", nil)

@@ -122,7 +122,7 @@ func (g *group) inProcess(name string, more ...func(*config.Config)) *node.Node 
 		cfg.Node.Name = name
 		cfg.Cluster.Secret = testSecret
 		cfg.Cluster.Join = []string{g.nodes[0].address}
-		cfg.Cluster.CommitTimeout = commitTimeout
+		cfg.Cluster.CommitTimeout = g.commitTimeout
 	}
 	return testnode.Run(g.t, node.Start, testnode.Config(filepath.Join(g.t.TempDir(), "data"), append([]func(*config.Config){member}, more...)...))
 }

@@ -17,10 +17,6 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// commitTimeout is cluster.commit_timeout of the clusters here: short, since some tests wait for
-// it.
-const commitTimeout = 2 * time.Second
-
 // testSecret is cluster.secret of the clusters here.
 const testSecret = "a secret for tests only"
 
@@ -49,14 +45,14 @@ type groupOption func(*group)
 // and slowed.
 func withWires(g *group) { g.wires = newWires(g.t) }
 
-// withPatience has nodes wait for a commit as long as a busy machine may need, where no test waits
-// for a refusal.
-func withPatience(g *group) { g.commitTimeout = patience }
+// withQuickRefusals shortens cluster.commit_timeout, for a test that waits for it to pass. Otherwise
+// nodes wait for a commit as long as a busy machine may need.
+func withQuickRefusals(g *group) { g.commitTimeout = 2 * time.Second }
 
 // newGroup prepares n nodes that form a cluster by cluster.initial when they are launched.
 func newGroup(t *testing.T, n int, options ...groupOption) *group {
 	t.Helper()
-	g := &group{t: t, commitTimeout: commitTimeout}
+	g := &group{t: t, commitTimeout: patience}
 	for _, o := range options {
 		o(g)
 	}

@@ -15,7 +15,7 @@ import (
 // prefetch of 1. basic.get finds all that the worker has not got, and a higher limit takes effect.
 func TestClusterGlobalPrefetch(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 2, withPatience)
+	g := startGroup(t, 2)
 	home, worker := g.nodes[0], g.nodes[1].channel()
 	if err := worker.Qos(1, 0, true); err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func TestClusterGlobalPrefetch(t *testing.T) {
 // TestClusterHeldLetters kills the leader of a quorum queue whose dead letters have no target yet.
 func TestClusterHeldLetters(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	g.nodes[0].led("source", amqp.Table{"x-queue-type": "quorum", "x-overflow": "reject-publish",
 		"x-dead-letter-strategy": "at-least-once", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"})
 	leader, others := g.leaderOfGroups()

@@ -15,7 +15,7 @@ import (
 // They are counted while they wait, and are all there, in order, when it is back.
 func TestClusterDeadLetters(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	source, target := g.nodes[0], g.nodes[2]
 	target.led("dead", nil)
 	source.led("short", amqp.Table{"x-message-ttl": 5, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})

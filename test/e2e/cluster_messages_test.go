@@ -17,7 +17,7 @@ import (
 // to and a node that leads the queues, and requires that the client sees the same everywhere.
 func TestClusterMessages(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	for _, sc := range scenarios {
 		t.Run(sc.name, func(t *testing.T) {
 			t.Parallel()

@@ -35,7 +35,7 @@ func TestMoveBacklog(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			g := startGroup(t, 2, withPatience)
+			g := startGroup(t, 2)
 			from, to := g.nodes[0], g.nodes[1]
 			publishBacklog(t, from.broker, test.messages, test.bytes)
 			for _, m := range g.nodes {
@@ -76,7 +76,7 @@ func TestMoveBacklog(t *testing.T) {
 // consumers.
 func TestMovedAutoDelete(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	from, to, client := g.nodes[0], g.nodes[1], g.nodes[2]
 	declaring := openChannel(t, from.dial())
 	conn := client.dial()

@@ -19,7 +19,7 @@ import (
 // nodes, and then uses what was declared on one node at once on another, again and again.
 func TestClusterTopology(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	t.Run("each operation from each node", func(t *testing.T) { eachOperation(t, g) })
 	t.Run("read your writes", func(t *testing.T) { readYourWrites(t, g, size(2000, 100_000)) })
 }
@@ -274,7 +274,7 @@ func (r rereader) once(ctx context.Context, way int, on, by *amqp.Channel, retur
 // why, and goes on with the queues that it leads.
 func TestClusterMinority(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3)
+	g := startGroup(t, 3, withQuickRefusals)
 	left := g.nodes[2]
 	left.led("minority", nil)
 	g.nodes[0].led("majority", nil)

@@ -64,7 +64,7 @@ func TestClusterUpgrade(t *testing.T) {
 // prepareOld returns a cluster of a release that has not started yet.
 func prepareOld(t *testing.T, old release, nodes int) *upgrade {
 	t.Helper()
-	u := &upgrade{t: t, g: newGroup(t, nodes, withPatience), old: old}
+	u := &upgrade{t: t, g: newGroup(t, nodes), old: old}
 	for _, m := range u.g.nodes {
 		m.install(old)
 		m.keepIn(t.TempDir()) // old releases lose messages in a path with brackets
@@ -98,7 +98,7 @@ func (u *upgrade) restore(brokerctl string) {
 	dir := filepath.Join(u.t.TempDir(), "backup")
 	control(u.t, u.old.brokerctl, u.g.nodes[0], "backup", "create", dir)
 	u.g.nodes[0].stop()
-	u.g = newGroup(u.t, 1, withPatience)
+	u.g = newGroup(u.t, 1)
 	u.g.nodes[0].start()
 	control(u.t, brokerctl, u.g.nodes[0], "backup", "restore", dir)
 	u.check("the restore")
@@ -281,7 +281,7 @@ func (r release) arguments() []amqp.Table {
 func goBuild(t *testing.T, source, command string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), command)
-	if err := testproc.Build(t.Context(), command, file, "-C", source); err != nil {
+	if err := testproc.Build(t.Context(), command, file, testproc.Source(source)...); err != nil {
 		t.Fatal(err)
 	}
 	return file

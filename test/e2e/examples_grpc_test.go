@@ -36,7 +36,7 @@ func TestGRPCExamples(t *testing.T) {
 	if out, err := run(t, patience, nil, prepared(brokerctl()), "certs", "create", "--out", pki, "--node", "node"); err != nil {
 		t.Fatal(err, out)
 	}
-	g := newGroup(t, 3, withPatience)
+	g := newGroup(t, 3)
 	arguments := []string{"../../examples/topology/failures.yaml"}
 	for _, m := range g.nodes {
 		address := testnet.FreeAddress(t)

@@ -58,7 +58,7 @@ func TestFederationWithoutPlugin(t *testing.T) {
 // TestFederationSurvivesItsNode kills the node of each kind of link while messages travel.
 func TestFederationSurvivesItsNode(t *testing.T) {
 	t.Parallel()
-	origin, g := startSites(t), newGroup(t, 3, withPatience)
+	origin, g := startSites(t), newGroup(t, 3)
 	var nodes []siteMaker
 	for _, m := range g.nodes {
 		http := testnet.FreeAddress(t)

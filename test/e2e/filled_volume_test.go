@@ -142,7 +142,7 @@ func inTime(t *testing.T, b *broker, what string, f func(*amqp.Channel) error) {
 
 func (f flood) run(t *testing.T) {
 	const waiting = 5000 // more than a classic queue delivers without a write
-	g := newGroup(t, f.nodes, withPatience)
+	g := newGroup(t, f.nodes)
 	var volumes []string
 	for _, m := range g.nodes {
 		volume := testdisk.NewOf(t, "ext4", f.volume).Path

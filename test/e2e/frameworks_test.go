@@ -19,7 +19,7 @@ import (
 // applications with default settings. Each sends itself the lines of its input, and prints them.
 func TestFrameworksOutliveANode(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, withPatience)
+	g := newGroup(t, 3)
 	var mqtt []string
 	for i, m := range g.nodes {
 		mqtt = append(mqtt, testnet.FreeAddress(t))

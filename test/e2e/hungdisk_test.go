@@ -48,7 +48,7 @@ type diskGroup struct {
 // startDiskGroup puts the victim's data directory on the disk, or only that part of it.
 func startDiskGroup(t *testing.T, nodes int, part string, edit func(*diskGroup)) *diskGroup {
 	g := &diskGroup{disk: testdisk.New(t), confirmed: map[string][]string{}}
-	g.group = newGroup(t, nodes, withPatience)
+	g.group = newGroup(t, nodes)
 	g.victim = g.nodes[0]
 	t.Cleanup(func() { g.check(g.disk.Thaw()); g.check(g.disk.Mend()) }) // before the nodes are killed
 	for _, m := range g.nodes {

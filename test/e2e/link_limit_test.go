@@ -38,7 +38,7 @@ func TestLinksSpareTheDeliveryLimit(t *testing.T) {
 		for _, kind := range []string{"amqp091", "amqp10", "federation"} {
 			t.Run(broker+" "+kind, func(t *testing.T) {
 				t.Parallel()
-				g, http, vhost := newGroup(t, 1, withPatience), testnet.FreeAddress(t), "limit-"+kind
+				g, http, vhost := newGroup(t, 1), testnet.FreeAddress(t), "limit-"+kind
 				m := g.nodes[0]
 				m.set("http.listen", http)
 				g.start()
@@ -100,7 +100,7 @@ func TestLinksSpareTheDeliveryLimit(t *testing.T) {
 // cluster. Their queue would drop them at the first failed delivery.
 func TestLostNodeIsNoFailedDelivery(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	asked := g.nodes[0]
 	for name, limit := range map[string]int{"from": 0, "to": -1} {
 		_, err := asked.channel().QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": limit})

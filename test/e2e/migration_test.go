@@ -38,7 +38,7 @@ func newMigration(t *testing.T, nodes int, o testrabbit.Options, settings ...str
 }
 
 func migrationFrom(t *testing.T, nodes int, old *testrabbit.Server, settings ...string) *migration {
-	m := &migration{old: old, group: newGroup(t, nodes, withPatience)}
+	m := &migration{old: old, group: newGroup(t, nodes)}
 	for _, n := range m.nodes {
 		n.set("cluster.node_timeout", "6s") // a node that merely stalls would count as a further kill
 		for s := range slices.Chunk(settings, 2) {

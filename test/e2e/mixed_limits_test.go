@@ -53,7 +53,7 @@ func TestMixedLoadAtEachLimit(t *testing.T) {
 // runMixedLoad gives each node a machine with total MiB.
 func runMixedLoad(t *testing.T, nodes int, total int64) {
 	const duration = 30 * time.Second
-	g := newGroup(t, nodes, withPatience)
+	g := newGroup(t, nodes)
 	var web []string
 	for _, m := range g.nodes {
 		web = append(web, testnet.FreeAddress(t))

@@ -16,7 +16,7 @@ import (
 // TestMQTTCleanSessionFailures kills the publisher's node, and then cuts off the subscribers'.
 func TestMQTTCleanSessionFailures(t *testing.T) {
 	t.Parallel()
-	g, addresses := newGroup(t, 3, withWires, withPatience), map[*member]string{}
+	g, addresses := newGroup(t, 3, withWires), map[*member]string{}
 	for _, m := range g.nodes {
 		addresses[m] = testnet.FreeAddress(t)
 		m.set("mqtt.listen", addresses[m])

@@ -21,7 +21,7 @@ import (
 // TestMQTTClients runs everyday scenarios whose clients use different nodes.
 func TestMQTTClients(t *testing.T) {
 	t.Parallel()
-	g, web := newGroup(t, 3, withPatience), testnet.FreeAddress(t)
+	g, web := newGroup(t, 3), testnet.FreeAddress(t)
 	var addresses []string
 	for i, m := range g.nodes {
 		addresses = append(addresses, testnet.FreeAddress(t))

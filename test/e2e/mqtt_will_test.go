@@ -22,7 +22,7 @@ type estate struct {
 }
 
 func newEstate(t *testing.T, nodes int, options ...groupOption) estate {
-	e := estate{newGroup(t, nodes, append(options, withPatience)...), map[*member]string{}}
+	e := estate{newGroup(t, nodes, options...), map[*member]string{}}
 	for _, m := range e.nodes {
 		e.addresses[m] = testnet.FreeAddress(t)
 		m.set("mqtt.listen", e.addresses[m])

@@ -16,7 +16,7 @@ import (
 // the back, and others that a client holds. Every message arrives once, in the expected order.
 func TestQuorumOrderSurvivesKill(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, withPatience)
+	g := newGroup(t, 3)
 	for _, m := range g.nodes {
 		m.set("queue.quorum_requeue", "back")
 		m.set("queue.quorum_priorities", "two")

@@ -98,7 +98,7 @@ func (g *group) leaderOfGroups() (leader *member, others []*member) {
 // they see nothing but a pause.
 func TestQuorumLeaderDies(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	g.nodes[0].led("q", quorumQueue)
 	dying, others := g.leaderOfGroups()
 	publisher := publishSteadily(t, others[0].broker, "q")
@@ -208,7 +208,7 @@ func TestQuorumLeaderHangs(t *testing.T) {
 // that a classic one again, and back, and kills the node that led it.
 func TestConvertUnderLoad(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	g.nodes[0].led("q", nil)
 	if nacked := g.nodes[0].publishAll("q", 300); nacked != 0 {
 		t.Fatalf("%d messages were nacked", nacked)

@@ -83,7 +83,7 @@ func (c *collected) awaitShovelled(t *testing.T, n int) (marked int) {
 // TestShovelWithRabbitMQ sends messages there and back twice: by our shovels, then by RabbitMQ's.
 func TestShovelWithRabbitMQ(t *testing.T) {
 	t.Parallel()
-	r, m := rabbit.Get(t), startGroup(t, 1, withPatience).nodes[0]
+	r, m := rabbit.Get(t), startGroup(t, 1).nodes[0]
 	there, here := r.AddVHost(t, "shovel"), m.url()+"%2F"
 	m.led("q0", nil)
 	m.led("q4", nil)
@@ -124,7 +124,7 @@ func TestShovelWithRabbitMQ(t *testing.T) {
 func TestShovelMoves(t *testing.T) {
 	t.Parallel()
 	const each, prefetch = 300, 20
-	g, far := startGroup(t, 3, withWires, withPatience), startBroker(t)
+	g, far := startGroup(t, 3, withWires), startBroker(t)
 	ch, line := far.channel(), testnet.NewProxy(t, far.addr)
 	declare(t, ch, "from")
 	declare(t, ch, "to")
@@ -208,7 +208,7 @@ func TestShovelMoves(t *testing.T) {
 // TestShovelRefusals sets wrong shovels in each way, and looks for their password.
 func TestShovelRefusals(t *testing.T) {
 	t.Parallel()
-	m := newGroup(t, 1, withPatience).nodes[0]
+	m := newGroup(t, 1).nodes[0]
 	m.set("http.listen", testnet.FreeAddress(t))
 	m.start()
 	uri := "amqp://guest:hunter2@" + m.addr
@@ -231,7 +231,7 @@ func TestShovelRefusals(t *testing.T) {
 			t.Errorf("set_parameter: got %q, want a failure with %q", out, cause)
 		}
 	}
-	backup, restored := filepath.Join(t.TempDir(), "backup"), startGroup(t, 1, withPatience).nodes[0]
+	backup, restored := filepath.Join(t.TempDir(), "backup"), startGroup(t, 1).nodes[0]
 	_, err := m.ctl("backup", "create", backup)
 	testmust.Succeed(t, err)
 	if out, err := restored.ctl("backup", "restore", backup, "--vhost", "/", "--as", "copy"); err != nil || !strings.Contains(out, "'login' in vhost 'copy' is stored disabled") {
@@ -270,7 +270,7 @@ func keepLinksOff(t *testing.T, old release, brokerctl string) {
 	}
 	first.awaitLinkState(adminv1.LinkState_LINK_STATE_DISABLED, "shovels enable by-old-node")
 	first.awaitLinkState(adminv1.LinkState_LINK_STATE_DISABLED, "shovels enable by-new-node")
-	restored := newGroup(t, 1, withPatience).nodes[0]
+	restored := newGroup(t, 1).nodes[0]
 	restored.start()
 	control(t, old.brokerctl, restored, "backup", "restore", backup)
 	for _, m := range []*member{first, restored} {

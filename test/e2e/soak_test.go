@@ -103,7 +103,7 @@ func TestSoak(t *testing.T) {
 	if *soak == 0 {
 		t.Skip("-soak says how long")
 	}
-	g := newGroup(t, 3, withPatience)
+	g := newGroup(t, 3)
 	for _, m := range g.nodes {
 		m.set("http.listen", testnet.FreeAddress(t))
 		m.set("log.level", "error")           // a node keeps its last lines in memory

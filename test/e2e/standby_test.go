@@ -36,7 +36,7 @@ type region struct {
 func startRegion(ca *authority, name, program string, nodes int) *region {
 	t := ca.t
 	t.Helper()
-	r := &region{group: newGroup(t, nodes, withPatience), ca: ca}
+	r := &region{group: newGroup(t, nodes), ca: ca}
 	cert, key := ca.issue(name)
 	for _, m := range r.nodes {
 		m.proc.Program = program

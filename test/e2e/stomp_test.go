@@ -23,7 +23,7 @@ func TestSTOMPCluster(t *testing.T) {
 	if out, err := run(t, patience, nil, debianPython(), "-c", "import stomp"); err != nil {
 		missing(t, "no stomp.py (Debian: python3-stomp): %v\n%s", err, out)
 	}
-	g, web := newGroup(t, 3, withPatience), testnet.FreeAddress(t)
+	g, web := newGroup(t, 3), testnet.FreeAddress(t)
 	var addresses []string
 	for i, m := range g.nodes {
 		addresses = append(addresses, testnet.FreeAddress(t))

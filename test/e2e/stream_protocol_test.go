@@ -23,7 +23,7 @@ func TestStreamProtocolFailover(t *testing.T) {
 	t.Parallel()
 	const batch, total = 50, 20_000
 	must := func(err error) { t.Helper(); testmust.Succeed(t, err) }
-	g, ca, roots := newGroup(t, 3, withPatience), newAuthority(t, t.TempDir(), "clients"), x509.NewCertPool()
+	g, ca, roots := newGroup(t, 3), newAuthority(t, t.TempDir(), "clients"), x509.NewCertPool()
 	roots.AddCert(ca.cert)
 	cert, key := ca.issue("node")
 	var addresses []string

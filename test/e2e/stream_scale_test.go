@@ -25,7 +25,7 @@ func TestStreamScale(t *testing.T) {
 	if *streamMiB == 0 {
 		t.Skip("needs -stream-mib") // a measurement, which takes minutes
 	}
-	g := newGroup(t, 3, withPatience)
+	g := newGroup(t, 3)
 	g.onDisk()
 	g.start()
 	g.nodes[0].declareStored()

@@ -157,7 +157,7 @@ func sameSegments(t *testing.T, a, b *member) {
 // TestStreamDamageRepaired damages another message on each member.
 func TestStreamDamageRepaired(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, withPatience)
+	g := startGroup(t, 3)
 	g.nodes[0].declareStored()
 	g.nodes[0].appendStored(0, 100)
 	for _, m := range g.nodes {
@@ -251,7 +251,7 @@ func TestStreamRetentionOnFullDisk(t *testing.T) {
 // TestStreamCopy kills a member in the middle of copying a stream, beside a quorum queue in use.
 func TestStreamCopy(t *testing.T) {
 	t.Parallel()
-	total, options := *streamCopyMiB, []groupOption{withPatience}
+	total, options := *streamCopyMiB, []groupOption{}
 	if total == 0 {
 		total, options = 80, append(options, withWires)
 	}

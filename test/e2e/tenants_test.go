@@ -442,7 +442,7 @@ func TestLargeTenantUsesFreeMemory(t *testing.T) {
 func greedOnAnotherNode(t *testing.T) {
 	for kind, how := range map[string]reading{"classic": {auto: true}, "stream": {stream: true}} {
 		t.Run(kind, func(t *testing.T) {
-			g := newGroup(t, 2, withPatience)
+			g := newGroup(t, 2)
 			var at []tenant
 			for i, m := range g.nodes {
 				at = append(at, tenant{m.broker, "guest", testnet.FreeAddress(t)})

@@ -7,8 +7,12 @@ import (
 	"testing"
 )
 
+// Source returns the flags with which [Build] uses the source in a directory. With -trimpath, all
+// copies of a commit share their compiled packages.
+func Source(dir string) []string { return []string{"-C", dir, "-trimpath"} }
+
 // Checkout returns a temporary directory with the source of a commit of this repository, for
-// [Build]. It skips the test where the commit is not in the history.
+// [Source]. It skips the test where the commit is not in the history.
 func Checkout(t testing.TB, commit string) string {
 	t.Helper()
 	found, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--show-toplevel", "--verify", commit+"^{commit}").CombinedOutput()
