@@ -6,8 +6,9 @@ BENCH    ?= .
 CHAOS    ?=
 COMPARE  ?=
 SOAK     ?= 8h
+VULNDB   ?= https://vuln.go.dev
 
-.PHONY: all build test race lint fuzz bench bench-base compare criteria e2e page chaos soak ci release image clean
+.PHONY: all build test race lint fuzz bench bench-base compare criteria e2e page chaos soak ci vulncheck release image clean
 
 all: lint test build
 
@@ -101,6 +102,13 @@ soak:
 
 ci:
 	.ci/run
+
+# Known vulnerabilities that the programs can reach, in Go and in the dependencies. It needs the
+# network, so it is no part of .ci/run.
+vulncheck:
+	@curl -fsS --max-time 30 -o /dev/null '$(VULNDB)/index/db.json' || \
+		{ echo 'NOT CHECKED: cannot reach the vulnerability database at $(VULNDB); VULNDB names another copy' >&2; exit 1; }
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 -db '$(VULNDB)' ./cmd/...
 
 # Packages, archives for all systems, checksums and lists of what is in them, into dist/.
 release:
