@@ -50,12 +50,12 @@ func stubbed(t *testing.T, stub, script string) (output string, passed bool) {
 func TestTiers(t *testing.T) {
 	t.Parallel()
 	for script, want := range map[string]string{
-		".ci/run":         "test staticcheck page",
-		".ci/run all":     "test staticcheck page release",
+		".ci/run":         "test page chaos",
+		".ci/run all":     "test page chaos release",
 		".ci/run release": "release",
 	} {
 		output, passed := stubbed(t, `echo "$2"`, script)
-		ran := regexp.MustCompile(`(?m)^(test|staticcheck|release|page)$`).FindAllString(output, -1)
+		ran := regexp.MustCompile(`(?m)^(test|chaos|release|page)$`).FindAllString(output, -1)
 		if got := strings.Join(ran, " "); !passed || got != want {
 			t.Errorf("%s: ran %q, want %q; passed is %v:\n%s", script, got, want, passed, output)
 		}
@@ -82,8 +82,44 @@ func TestFailureInAnyLaneFailsTheRun(t *testing.T) {
 
 func TestLanesOverlap(t *testing.T) {
 	t.Parallel()
-	const meet = `case $2 in page) echo >pipe ;; chaos) cat pipe ;; esac` // each waits for the other
-	if output, passed := stubbed(t, meet, "mkfifo pipe; .ci/run page chaos"); !passed {
+	const meet = `case $2 in scenarios) echo >pipe ;; chaos) cat pipe ;; esac` // each waits for the other
+	if output, passed := stubbed(t, meet, "mkfifo pipe; .ci/run scenarios chaos"); !passed {
 		t.Error(output)
+	}
+}
+
+// The sections with limits in real time get the machine to themselves.
+func TestEndToEndTestsRunAlone(t *testing.T) {
+	t.Parallel()
+	const stub = `echo "+$2" >>order; sleep 0.1; echo "-$2" >>order`
+	output, passed := stubbed(t, stub, ".ci/run all >/dev/null; cat order")
+	if !passed {
+		t.Fatal(output)
+	}
+	running := map[string]bool{}
+	for _, event := range strings.Fields(output) {
+		if section := event[1:]; event[0] == '+' {
+			running[section] = true
+		} else {
+			delete(running, section)
+		}
+		for _, section := range []string{"e2e", "e2elong", "upgrades", "differential", "page"} {
+			if running[section] && len(running) > 1 {
+				t.Fatalf("%s does not run alone: %v", section, running)
+			}
+		}
+	}
+}
+
+// TestReadmeCommandRunsAsPrinted replaces go by a script that prints how it was called.
+func TestReadmeCommandRunsAsPrinted(t *testing.T) {
+	t.Parallel()
+	readme, err := os.ReadFile("../../README.md")
+	testmust.Succeed(t, err)
+	command := regexp.MustCompile(`go test[^#\n]*[^#\s]`).Find(readme)
+	const script = `printf '#!/bin/sh\necho "[go $*] [$FULL$GOFLAGS]"' >go; chmod +x go; PATH=$PWD:$PATH FULL=1 .ci/run readme`
+	output, passed := stubbed(t, `[[ $2 == install ]] || "section_$2"`, script)
+	if want := "[" + string(command) + "] []"; !passed || !strings.Contains(output, want) {
+		t.Errorf("passed is %v, want %s in\n%s", passed, want, output)
 	}
 }

@@ -32,7 +32,7 @@ var incidental = table{{Rows: []row{{Matches: []*regexp.Regexp{
 // TestOracle shows that an upgrade changes nothing for a program or a script, apart from fixes.yaml.
 func TestOracle(t *testing.T) {
 	commit := cmp.Or(*from, readTable(t, fixesFile)[0].Name)
-	old, current := install(t, "-C", testproc.Checkout(t, commit)), install(t, "-tags", testproc.Checked)
+	old, current := install(t, testproc.Source(testproc.Checkout(t, commit))...), install(t, "-tags", testproc.Checked)
 	t.Run("programs", func(t *testing.T) {
 		reports := compareReleases(t, commit, old.server, current.server, "")
 		for _, seed := range slices.Sorted(maps.Keys(reports)) {
@@ -61,7 +61,7 @@ func TestOracleFindsSwitchedPolicy(t *testing.T) {
 	}
 	line := regexp.MustCompile(`messages under the policies .* by (\S+)" => .* by (\S+)"`)
 	const commit = "1c9494aa"
-	old := build(t, "brokerd", "rabbitmq-server", "-C", testproc.Checkout(t, commit))
+	old := build(t, "brokerd", "rabbitmq-server", testproc.Source(testproc.Checkout(t, commit))...)
 	faulty := build(t, "brokerd", "rabbitmq-server", "-tags", testproc.Checked+",planted")
 	for _, report := range compareReleases(t, commit, old, faulty, planted.NewestBehaviour) {
 		if m := line.FindStringSubmatch(report); m != nil && m[1] != m[2] {

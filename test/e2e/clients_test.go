@@ -93,9 +93,9 @@ func TestAMQP091Suite(t *testing.T) {
 }
 
 // TestRabbitHoleSuite runs the tests that the author of rabbit-hole wrote for RabbitMQ's management
-// API. The script says which are left out, and why.
+// API. The script says which are left out, and why. It runs alone, because it compiles a suite with
+// many dependencies.
 func TestRabbitHoleSuite(t *testing.T) {
-	t.Parallel()
 	http := testnet.FreeAddress(t)
 	b := startBroker(t, "--http-listen", http)
 	_, amqpPort, _ := strings.Cut(b.addr, ":")

@@ -21,7 +21,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// brokerctl is built when the first test needs it.
+// brokerctl returns the program, which its first call builds.
 var brokerctl = sync.OnceValues(func() (string, error) {
 	path := filepath.Join(filepath.Dir(executable), "brokerctl")
 	return path, testproc.Build(context.Background(), "brokerctl", path)

@@ -13,8 +13,8 @@ import (
 
 // TestBrokertestFromAnotherModule runs the Go example, and the package's own test of parallel
 // brokers, outside the checkout. A workspace reuses the packages that are already compiled.
+// It runs alone, because the compiler would starve the brokers of other tests.
 func TestBrokertestFromAnotherModule(t *testing.T) {
-	t.Parallel()
 	dir, checkout := t.TempDir(), prepared(filepath.Abs("../.."))
 	testmust.Succeed(t, os.CopyFS(dir, os.DirFS("../../examples/testing")))
 	own := strings.Replace(string(prepared(os.ReadFile("../../node/brokertest/broker_test.go"))), "package brokertest_test", "package orders", 1)

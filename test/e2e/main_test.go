@@ -64,6 +64,10 @@ func TestMain(m *testing.M) {
 			defer remove()
 			executable = file
 		}
+		if _, err := brokerctl(); err != nil { // now, so that no test runs beside the linker
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
 		code := m.Run()
 		rabbit.Close()
 		if code == 0 {

@@ -1,9 +1,7 @@
 // Command report reads the output of "go test -json" for .ci/run. It prints the output of the tests
 // that failed, the result of each package, and its slowest tests.
 //
-//	go test -json ./... | report FILE
-//
-// If tests failed, and each only timed out, it writes them to FILE as lines of "package test".
+//	go test -json ./... | report
 package main
 
 import (
@@ -11,20 +9,10 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"log"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
-)
-
-var (
-	// timeOut matches the first line of a message only, because further lines are a broker's log.
-	timeOut = regexp.MustCompile(`(?m)^ +\w+\.go:\d+: .*(waited .* in vain|the process runs: true|no connections to .* after|` +
-		`still runs after|deadline exceeded|i/o timeout)|TimeoutError|Timeout \d+ms exceeded`)
-	bug   = regexp.MustCompile(`(?m)^ *(panic: |fatal error: |WARNING: DATA RACE)|has reported an internal error`)
-	ended = regexp.MustCompile(`(?m)^FAIL$`)
 )
 
 // slowest is how many tests of a package are listed, of those that take slow seconds or more.
@@ -47,7 +35,7 @@ type test struct {
 type tests map[string]*test
 
 func main() {
-	packages, late, final := map[string]tests{}, "", false
+	packages := map[string]tests{}
 	for lines := bufio.NewReader(os.Stdin); ; {
 		line, err := lines.ReadBytes('\n')
 		if err != nil {
@@ -70,22 +58,9 @@ func main() {
 		}
 		all.print()
 		delete(packages, e.Package)
-		if e.Action == "fail" {
-			names := all.timedOut()
-			final = final || len(names) == 0
-			for _, name := range names {
-				late += e.Package + " " + name + "\n"
-			}
-		}
 	}
 	for _, all := range packages { // go test was ended
 		all.print()
-		final = true
-	}
-	if !final {
-		if err := os.WriteFile(os.Args[1], []byte(late), 0o600); err != nil {
-			log.Fatal(err)
-		}
 	}
 }
 
@@ -95,7 +70,8 @@ func (all tests) note(e event) *test {
 		t = &test{name: e.Test}
 		all[e.Test] = t
 	}
-	if !strings.HasPrefix(e.Output, "=== ") {
+	heading := strings.HasPrefix(strings.TrimSpace(e.Output), "--- FAIL: "+e.Test+" (") // print has its own
+	if !heading && !strings.HasPrefix(e.Output, "=== ") {
 		t.output.WriteString(e.Output)
 	}
 	if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
@@ -116,8 +92,7 @@ func (all tests) failed() (list []*test) {
 
 func (all tests) print() {
 	for _, t := range all.failed() {
-		messages, _, _ := strings.Cut(t.output.String(), "--- FAIL: "+t.name+" (")
-		fmt.Printf("--- FAIL: %s (%.0f s)\n%s", t.name, t.seconds, messages)
+		fmt.Printf("--- FAIL: %s (%.0f s)\n%s", t.name, t.seconds, t.output.String())
 	}
 	fmt.Print(all[""].output.String())
 	list := slices.SortedFunc(maps.Values(all), func(a, b *test) int { return cmp.Compare(b.seconds, a.seconds) })
@@ -125,28 +100,4 @@ func (all tests) print() {
 	for _, t := range list[:min(len(list), slowest)] {
 		fmt.Printf("%8.0f s  %s\n", t.seconds, t.name)
 	}
-}
-
-// timedOut returns the top-level tests that have failed. It returns none unless each failure is a
-// time-out, the test program ran to its end, and nothing reports a bug.
-func (all tests) timedOut() (names []string) {
-	for _, t := range all {
-		if t.result == "" || bug.MatchString(t.output.String()) {
-			return nil
-		}
-	}
-	failed := all.failed()
-	for _, t := range failed {
-		inPart := slices.ContainsFunc(failed, func(part *test) bool { return strings.HasPrefix(part.name, t.name+"/") })
-		if !inPart && !timeOut.MatchString(t.output.String()) {
-			return nil
-		}
-		if !strings.Contains(t.name, "/") {
-			names = append(names, t.name)
-		}
-	}
-	if !ended.MatchString(all[""].output.String()) {
-		return nil
-	}
-	return names
 }

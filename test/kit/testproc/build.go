@@ -11,15 +11,13 @@ import (
 )
 
 // Build compiles a command of this repository, such as brokerd, into a file. Flags are those of go
-// build: -C with a directory first, if the source is another one. Debug information is left out,
+// build: those of [Source] first, if the source is another one. Debug information is left out,
 // which halves the time to link.
 func Build(ctx context.Context, command, file string, flags ...string) error {
 	args := slices.Concat([]string{"build"}, flags, []string{"-ldflags=-w", "-o", file, "github.com/brokerd/brokerd/cmd/" + command})
 	build := exec.CommandContext(ctx, "go", args...)
 	if slices.Contains(flags, "-race") {
 		build.Env = append(os.Environ(), "CGO_ENABLED=1")
-	} else if os.Getenv("CGO_ENABLED") == "1" { // set for the race detector; use the release's packages
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	}
 	out, err := build.CombinedOutput()
 	if err != nil {
