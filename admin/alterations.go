@@ -140,7 +140,7 @@ func savedFormer(s *meta.State, vhost string) (list []*adminv1.SavedFormerArgume
 		}
 	}
 	for q := range s.Queues() {
-		if len(q.Former) > 0 {
+		if len(q.Former) > 0 || cluster.Converted(q) {
 			add(q, &adminv1.SavedFormerArguments{Vhost: q.VHost, Name: q.Name, Arguments: q.Arguments, Former: q.Former})
 		}
 	}

@@ -258,33 +258,51 @@ func (a *Access) Alter(p *AlterPlan) error {
 	return clientError(err, p.r)
 }
 
-// RestoreFormer lets an object that was declared anew accept the former arguments that it had. saved
-// holds the arguments that it had then. It leaves alone an object that is missing, has been altered
-// itself, or has other arguments, because that is another one. Errors: 403, 406, 541.
+// RestoreFormer lets an object that was declared anew accept the former arguments that it had, and a
+// converted queue the type of its first declaration. saved holds the arguments that it had then. It
+// leaves alone an object that is missing, has been altered itself, or has other arguments, because
+// that is another one. Errors: 403, 406, 541.
 func (a *Access) RestoreFormer(name string, exchange bool, saved []byte, former [][]byte) error {
-	if len(former) == 0 {
+	r, s := resourceOf(a.vhost, name, exchange), a.State()
+	o := findArgumentOwner(s, r)
+	was, _ := wire.ParseTable(saved) // unreadable ones match only an object without arguments
+	retyped := o != nil && o.queue != nil && convertedFrom(o.queue, was)
+	if len(former) == 0 && !retyped {
 		return nil
 	}
-	r, s := resourceOf(a.vhost, name, exchange), a.State()
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
-	o := findArgumentOwner(s, r)
 	if o == nil || len(o.former) > 0 {
 		return nil
 	}
-	current, err := alterableNow(s, r, o.arguments)
-	if err != nil {
-		return err
+	arguments := o.arguments
+	if retyped {
+		arguments = withValues(o.table(), []string{argQueueType}, was).Encode()
 	}
-	was, _ := wire.ParseTable(saved) // unreadable ones match only an object without arguments
 	if o.queue != nil {
 		was = ArgumentsOfType(o.queue.Type, was)
 	}
 	// Other arguments may have changed their types on the way through JSON.
-	if slices.ContainsFunc(differences(was, current), policy.Alterable) {
+	if slices.ContainsFunc(differences(was, o.table()), policy.Alterable) {
 		return nil
 	}
-	_, err = a.propose(o.plan(o.arguments, former[:min(len(former), meta.MaxFormer)]).command)
+	if len(former) == 0 { // older releases can read this, so a downgrade stays possible
+		_, err := a.propose(meta.SetQueueArguments{ID: o.queue.ID, Arguments: arguments})
+		return clientError(err, r)
+	}
+	if _, err := alterableNow(s, r, o.arguments); err != nil {
+		return err
+	}
+	_, err := a.propose(o.plan(arguments, former[:min(len(former), meta.MaxFormer)]).command)
 	return clientError(err, r)
+}
+
+// Converted reports whether q has another type than the one with which it was declared.
+func Converted(q *meta.Queue) bool { return convertedFrom(q, queueAsOwner(q).table()) }
+
+// convertedFrom reports whether a conversion can have led from a declaration with args to q.
+func convertedFrom(q *meta.Queue, args wire.Table) bool {
+	kind := declaredType(args)
+	return q.Role() == meta.RoleOrdinary && convertible(q) && kind != q.Type && (kind == typeClassic || kind == typeQuorum)
 }

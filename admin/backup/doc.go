@@ -59,8 +59,8 @@
 // exchange, oldest first: 16 bytes of hash, and the time of arrival in Unix milliseconds as 8 bytes,
 // little-endian. Without the field, a queue gets the keys of its messages.
 //
-// If altered queues or exchanges accept former arguments, the file former-arguments.json lists them as
-// adminv1.SavedFormerArguments. Older releases ignore it.
+// If altered queues or exchanges accept former arguments, or converted queues their former type, the
+// file former-arguments.json lists them as adminv1.SavedFormerArguments. Older releases ignore it.
 //
 // An incremental backup links or copies the message files of the previous backup that it still needs.
 // Every backup is therefore complete, and any one can be deleted.

@@ -15,8 +15,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// formerFile holds the former arguments of altered objects, for which RabbitMQ's definitions have no
-// place. A backup has it only if there are some.
+// formerFile holds the former arguments of altered and converted objects, for which RabbitMQ's
+// definitions have no place. A backup has it only if there are some.
 const formerFile = "former-arguments.json"
 
 // formerInFlight is about how many objects share a sync when their former arguments are restored.

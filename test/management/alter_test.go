@@ -359,6 +359,35 @@ func TestRestoreOfOneVHostOrQueueKeepsFormerArguments(t *testing.T) {
 	})
 }
 
+func TestConvertedQueueAcceptsItsDeclarationAfterARestore(t *testing.T) {
+	t.Parallel()
+	for from, to := range map[string]string{"classic": "quorum", "quorum": "classic"} {
+		testcluster.Run(t, func(t *testing.T) {
+			s, other := startSite(t, 1, lastingConfig), startSite(t, 1)
+			check := func(at *site, after string) {
+				at.equal("the type after "+after, at.state().Queue("/", "q").Type, to)
+				for _, kind := range []string{from, to} {
+					at.equal("the type "+kind+" after "+after, at.accepts("q", amqp.Table{"x-queue-type": kind}), true)
+				}
+			}
+			s.declare("q", from, nil)
+			s.ok(s.admin.ConvertQueue(s.ctx, &adminv1.ConvertQueueRequest{Vhost: "/", Name: "q", Type: to}))
+			other.ok(s.backUp(backup.CreateOptions{}).Restore(other.ctx, other.admin, backup.RestoreOptions{}))
+			check(other, "a restore")
+			other.equal("the oldest reader", other.state().OldestReader(), s.state().OldestReader())
+
+			s.ok(s.admin.DeleteQueue(s.ctx, &adminv1.DeleteQueueRequest{Vhost: "/", Name: "q"}))
+			time.Sleep(2 * time.Second)
+			call, err := s.admin.RestoreKept(s.ctx, &adminv1.RestoreKeptRequest{Vhost: "/", Name: "q", Reasons: []string{"deleted"}})
+			for err == nil {
+				_, err = call.Recv()
+			}
+			s.equal("the end of undo", err, io.EOF)
+			check(s, "undo")
+		})
+	}
+}
+
 func TestOldDefinitionsFileUndoesNoAlteration(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const file = `{"queues": [{"vhost": "/", "name": "q", "durable": true, "arguments": {"x-max-length": 1}}%s]}`
