@@ -16,8 +16,8 @@ import (
 
 const referenceHead = `# Commands of brokerctl
 
-This page is generated from the help. [The guide](../brokerctl.md) has what all commands share. A command that takes
-the NAME of an object as its first argument also takes it as ` + "`--name`" + `. Most columns are fields of the
+This page is generated from the help. [The guide](../brokerctl.md) has what all commands share. Most commands whose
+first argument names an object also take that as ` + "`--name`" + `. Most columns are fields of the
 [gRPC API](grpc.md#messages), whose reference explains them.
 
 | command | subcommands |
