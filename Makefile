@@ -5,10 +5,11 @@ FUZZTIME ?= 10s
 BENCH    ?= .
 CHAOS    ?=
 COMPARE  ?=
+PEERS    ?= -w
 SOAK     ?= 8h
 VULNDB   ?= https://vuln.go.dev
 
-.PHONY: all build test race lint fuzz bench bench-base compare criteria e2e page chaos soak ci vulncheck release image clean
+.PHONY: all build test race lint fuzz bench bench-base compare peers criteria e2e page chaos soak ci vulncheck release image clean
 
 all: lint test build
 
@@ -38,6 +39,11 @@ bench-base:
 # Some rows, only printed: make compare COMPARE='3 5 confirm tx:quorum confirm:cluster'
 compare:
 	test/compare/scenarios.sh $(COMPARE)
+
+# brokerd beside RabbitMQ, NATS, Kafka, Pulsar and Artemis, into docs/performance.md and README.md; needs root.
+# Some rows and peers, only printed: make peers PEERS=wan BROKERS='brokerd NATS'
+peers:
+	test/compare/peers.sh $(PEERS)
 
 # The six performance targets; fails if one is missed.
 criteria:

@@ -21,8 +21,11 @@ export -n BROKERD_PORT # it is for the scripts: brokerd takes no variable that i
 # build makes brokerd and brokerctl, unless BIN names a directory that has them.
 build() { if [[ -n ${BIN:-} ]]; then ln -s "$BIN"/{brokerd,brokerctl} "$work"; else go build -o "$work/" ./cmd/brokerd ./cmd/brokerctl; fi; }
 
-# build_nats makes nats-server and its load generator. It comes before start_rabbit, which changes HOME and so where Go looks for modules.
-build_nats() { go build -C test/compare/nats -o "$work/" . github.com/nats-io/nats-server/v2; }
+# fetch_jars FOLDER FILE: writes the class path of the folder's pom.xml to the file.
+fetch_jars() {
+	MAVEN_OPTS=-XX:TieredStopAtLevel=1 mvn -B -q -f "test/compare/$1" \
+		org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath "-Dmdep.outputFile=$2" >&2
+}
 
 # start_node DIR NAME PORT: a lone node of the brokerd in DIR, with its data in $work/NAME.
 start_node() {
@@ -132,38 +135,6 @@ start_rabbits() {
 	rabbitmqctl -q await_online_nodes 3 --timeout 60 >&2
 }
 
-# start_nats NAME PORT NODES [SETTING...]: the nodes have ports 10 apart, and use the port after each for their links.
-start_nats() {
-	local i at links=() nodes=$3
-	printf '%s\n' "max_pending: 1GB" 'write_deadline: "60s"' "${@:4}" >"$work/nats.conf" # it would cut off consumers that are slower than publishers
-	for ((i = 0; i < nodes; i++)); do
-		at=$(($2 + 10 * i))
-		((nodes == 1)) || links=(--cluster_name compare --cluster "nats://127.0.0.1:$((at + 1))"
-			--routes "nats://127.0.0.1:$(($2 + 1)),nats://127.0.0.1:$(($2 + 11)),nats://127.0.0.1:$(($2 + 21))")
-		"$work/nats-server" --config "$work/nats.conf" --addr 127.0.0.1 --port $at --name "n$i" --jetstream --store_dir "$work/$1$i" \
-			"${links[@]}" >"$work/$1$i.log" 2>&1 &
-		pids+=($!)
-	done
-}
-
-activemq_java=(java -cp "/usr/share/activemq/lib/*:$work/classes")
-# shellcheck disable=SC2034 # for the scripts
-activemq_load=("${activemq_java[@]}" Load)
-
-# has_activemq builds the load generator for Debian's ActiveMQ, or says what is missing. The package's own service is not used.
-has_activemq() {
-	[[ -d /usr/share/activemq/lib ]] && javac "${activemq_java[@]:1}" -d "$work/classes" test/compare/activemq/Load.java && return
-	echo "ActiveMQ is left out: it needs Debian's activemq and default-jdk-headless" >&2
-	return 1
-}
-
-# start_activemq NAME PORT: a broker as Debian configures it, with KahaDB, which syncs before it confirms. It gets a larger heap.
-start_activemq() {
-	"${activemq_java[@]}" -Xmx2g org.apache.activemq.console.command.ShellCommand start \
-		"broker:(tcp://127.0.0.1:$2)?useJmx=false&dataDirectory=$work/$1" >"$work/$1.log" 2>&1 &
-	pids+=($!)
-}
-
 # wait_for PORT...: until somebody listens at each.
 wait_for() {
 	local port
@@ -245,6 +216,8 @@ rounded() {
 			print (n >= 10 || n == 0 ? grouped(n) : n < 0 ? n : n < 0.01 ? "<0.01" : sprintf("%#.2g", n))
 		}'
 }
+
+machine() { echo "$(nproc) cores ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo))"; }
 
 # cells CELL...: a row of a Markdown table. heading is for the first one.
 cells() { printf '| %s ' "$@" && echo '|'; }

@@ -32,7 +32,7 @@ skipped() {
 }
 
 conditions() {
-	echo "Commit \`$commit\`${rabbit_version:+ and RabbitMQ $rabbit_version} on $(nproc) cores ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), which also run the load generator."
+	echo "Commit \`$commit\`${rabbit_version:+ and RabbitMQ $rabbit_version} on $(machine), which also run the load generator."
 	if ((runs > 1)); then echo "Medians of $runs runs of $seconds s, with the range in brackets."; else echo "One run of $seconds s for each figure."; fi
 }
 

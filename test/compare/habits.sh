@@ -3,7 +3,7 @@
 #
 #   test/compare/habits.sh [-w] [RUNS [SECONDS [PATTERN]]]     default: 1 run of 3 seconds of each habit with each type of queue
 #
-# -w replaces the table of the habits in docs/performance.md, and their summary in README.md.
+# -w replaces the table of the habits in docs/performance.md.
 # PATTERN selects rows, such as "^atomic", ":classic" or ":mqtt". BROKERS may name one broker, and WORKERS is the number of clients (9).
 # CPU time and disk bytes are per step, and include the setup.
 . "$(dirname "$0")/common.sh"
@@ -75,7 +75,4 @@ summary() {
 }
 
 table && echo && summary
-if [[ $mode == -w ]]; then
-	table | fill docs/performance.md habits end
-	summary | fill README.md habits end
-fi
+[[ $mode != -w ]] || table | fill docs/performance.md habits end

@@ -3,7 +3,7 @@
 #
 #   test/compare/hosts.sh [-w] [RUNS [SECONDS [ROW...]]]     default: 1 run of 8 seconds, of the rows in "usual" below
 #
-# -w replaces the table of README.md, and that of the hosts in docs/performance.md. WORK (20ms) is how long consumers work on a message. BROKERS may
+# -w replaces the table of the hosts in docs/performance.md. WORK (20ms) is how long consumers work on a message. BROKERS may
 # name one broker. In a sick row, host 3 leads a third of the queues and has no clients, and the measuring starts 15 s after it has turned sick.
 # In the rows stall and onset it has clients too, and the fault begins while they are measured.
 # Needs root, RabbitMQ (see common.sh), iproute2, mkfs.ext4, and FUSE, loop and tun devices. No packet leaves the script's namespaces.
@@ -113,15 +113,6 @@ table() {
 	done
 }
 
-headline() {
-	conditions && echo
-	heading "brokerd / RabbitMQ" "messages a second" "p99 of the wait, ms" "times less CPU"
-	for name in "${names[@]}"; do cells "${titles[$name]}$(skipped "$name")" "$(spreads "$name")" "$(spreads "$name" p99 1000)" "$(cheaper "$name")"; done
-}
-
 table
-if [[ $mode == -w ]]; then
-	table | fill docs/performance.md hosts end
-	headline | fill README.md headline end
-fi
+[[ $mode != -w ]] || table | fill docs/performance.md hosts end
 exit $status

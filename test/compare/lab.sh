@@ -5,15 +5,14 @@
 nodes=() # the pids of the running cluster
 started=() # those, and their helpers
 
-# enter_lab [GENERATOR]: builds the programs, with the load generator of that folder, and runs the script again with its $arguments in network
+# enter_lab [FOLDER...]: builds the programs, with those of these folders, and runs the script again with its $arguments in network
 # and mount namespaces of its own. It returns only there, with the programs in $work.
 enter_lab() {
 	if [[ -z ${HOSTS_BUILT:-} ]]; then # the namespace reaches no registry
 		((EUID == 0)) || { echo "the hosts need root" >&2 && exit 77; }
 		[[ $brokers != *RabbitMQ* ]] || need_rabbit
 		build
-		(($# == 0)) || go build -o "$work/" "./test/compare/$1"
-		go build -C test/compare/hosts -o "$work/" .
+		for folder in hosts "$@"; do go build -C "test/compare/$folder" -o "$work/" .; done
 		HOSTS_BUILT=$work unshare --net --mount "test/compare/${0##*/}" "${arguments[@]}"
 		exit
 	fi
@@ -28,23 +27,27 @@ start_on() {
 	pids+=($!) started+=($!)
 }
 
-# set_disk HOST MS OPERATIONS MIB. set_link MS LOSS_PERCENT is for each direction of host 3.
+# set_disk HOST MS OPERATIONS MIB. set_link MS LOSS_PERCENT is for each direction of host 3, and set_links MS for all hosts.
 set_disk() { echo "${*:2}" >"$work/disk$1"; }
 set_link() { echo "0.4 0 0.4 0 $*" >"$work/links"; }
+set_links() { echo "$1 0 $1 0 $1 0" >"$work/links"; }
 heal() {
 	local n
 	for n in 1 2 3; do set_disk $n 1 3000 125; done
 	set_link 0.4 0
 }
 
-# await COMMAND...: repeats it until it succeeds, for up to two minutes.
+# await COMMAND...: repeats it until it succeeds, for up to $patience seconds.
+patience=120
 await() {
-	local until=$((SECONDS + 120))
+	local until=$((SECONDS + patience))
 	until "$@" >"$work/await.err" 2>&1; do
-		((SECONDS < until)) || { echo "timed out: $*" >&2 && exit 70; }
+		((SECONDS < until)) || { echo "timed out: $*" >&2 && return 70; }
 		sleep 0.3
 	done
 }
+
+listens() { (: <"/dev/tcp/$1/$2"); }
 
 make_hosts() {
 	local n
@@ -105,15 +108,15 @@ start_hosts() {
 			nodes+=($!)
 		else
 			start_on $n "${erlang[@]}" epmd
-			await on $n "${erlang[@]}" epmd -names
+			await on $n "${erlang[@]}" epmd -names || return
 			start_on $n "${erlang[@]}" RABBITMQ_NODENAME=rabbit@host$n RABBITMQ_{MNESIA,LOG}_BASE="$data" RABBITMQ_PID_FILE="$data/pid" "$rabbit"
 		fi
 	done
-	for n in 1 2 3; do await bash -c ": </dev/tcp/10.78.$n.2/5672"; done
+	for n in 1 2 3; do await listens 10.78.$n.2 5672 || return; done
 	if [[ $1 == brokerd ]]; then
-		await on 1 "$work/brokerctl" --data-dir "$work/host1/data" await_online_nodes 3
+		await on 1 "$work/brokerctl" --data-dir "$work/host1/data" await_online_nodes 3 || return
 	else
-		on 1 "${erlang[@]}" rabbitmqctl -q -n rabbit@host1 await_online_nodes 3 --timeout 60
+		on 1 "${erlang[@]}" rabbitmqctl -q -n rabbit@host1 await_online_nodes 3 --timeout 60 || return
 		rabbit_version=${rabbit_version:-$(on 1 "${erlang[@]}" rabbitmqctl -q version)}
 		for n in 1 2 3; do nodes+=("$(<"$work/host$n/data/pid")"); done
 	fi

@@ -3,7 +3,7 @@
 #
 #   test/compare/mixed.sh [-w] [RUNS [SECONDS]]     default: 1 run of 120 seconds
 #
-# -w replaces the tables of the mixed traffic in docs/performance.md and README.md. BROKERS may name one broker. Needs what hosts.sh needs.
+# -w replaces the table of the mixed traffic in docs/performance.md. BROKERS may name one broker. Needs what hosts.sh needs.
 # Each run has a new cluster, which settles for 15 s and is measured idle for 20 s. Costs are sums over the nodes. Those of the traffic include
 # the declarations and the last retries. The ratio is RabbitMQ's figure divided by brokerd's. A lost message or a client's error ends the script.
 . "$(dirname "$0")/common.sh"
@@ -60,12 +60,11 @@ measure() {
 	record "$1" p99 "${waits#* }" 1000
 }
 
-# table WHAT...
 table() {
 	local what
 	conditions && echo
 	heading "mixed traffic" brokerd RabbitMQ ratio
-	for what in "$@"; do
+	for what in "${names[@]}"; do
 		cells "${titles[$what]}" "$(spread mixed brokerd "$what")" "$(spread mixed RabbitMQ "$what")" "$(cheaper mixed "$what")"
 	done
 }
@@ -79,8 +78,5 @@ for _ in $(seq "$runs"); do
 	done
 done
 
-table "${names[@]}"
-if [[ $mode == -w ]]; then
-	table "${names[@]}" | fill docs/performance.md mixed end
-	table cpu written p99 idle-cpu | fill README.md mixed end
-fi
+table
+[[ $mode != -w ]] || table | fill docs/performance.md mixed end

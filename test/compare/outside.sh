@@ -1,4 +1,4 @@
-# What perftest.sh, streamperftest.sh and baselines.sh share: they run other projects' programs
+# What perftest.sh and streamperftest.sh share: they run other projects' programs
 # in a network namespace that has only loopback. Each defines "prepare" before it sources this file.
 # shellcheck shell=bash disable=SC2034,SC2154 # the scripts and common.sh use and set the variables
 . test/compare/figures.sh
@@ -7,13 +7,7 @@ runs=${1:-3} seconds=${2:-10} warmup=${WARMUP:-5} commit=$(git rev-parse --short
 [[ $runs:$seconds:$warmup =~ ^[1-9][0-9]*:[1-9][0-9]*:[1-9][0-9]*$ ]] ||
 	{ echo "usage: [WARMUP=SECONDS] $0 [RUNS [SECONDS]]" >&2 && exit 64; }
 
-# fetch_jars NAME: writes the class path of the folder's pom.xml to $work/NAME.jars.
-fetch_jars() {
-	MAVEN_OPTS=-XX:TieredStopAtLevel=1 mvn -B -q -f "test/compare/$1" \
-		org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath "-Dmdep.outputFile=$work/$1.jars" >&2
-}
-
-# jar_version NAME ARTIFACT: the version in that class path.
+# jar_version NAME ARTIFACT: the version in the class path $work/NAME.jars.
 jar_version() { sed "s|.*/$2/\([^/]*\)/.*|\1|" "$work/$1.jars"; }
 
 # measure_both [PORT]: calls the script's "measure" for its loads, on brokerd and then on RabbitMQ.

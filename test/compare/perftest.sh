@@ -9,7 +9,7 @@
 . "$(dirname "$0")/common.sh"
 prepare() {
 	need_rabbit
-	fetch_jars perftest
+	fetch_jars perftest "$work/perftest.jars"
 }
 . test/compare/outside.sh
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The scenarios of "brokerctl perf scenario" on brokerd and RabbitMQ in turn, so that a noisy machine treats both alike, and what comes nearest to them on
-# nats-server and ActiveMQ. Prints tables of medians.
+# The scenarios of "brokerctl perf scenario" on brokerd and RabbitMQ in turn, so that a noisy machine treats both alike.
+# Prints tables of medians.
 #
 #   test/compare/scenarios.sh [-n|-w] [RUNS [SECONDS [ROW|GROUP...]]]     default: 3 runs of 5 seconds of all
 #
@@ -11,10 +11,9 @@
 # Groups begin with @, and are listed below. The column "dd" is the rate at which dd writes the bodies, with one synced write for all unconfirmed messages.
 #
 # WORK (20ms) is how long the consumers of the services work on a message; with 0 they acknowledge at once.
-# LONG (300) is the length of the one run of services-lag, in seconds. QUEUES are the arguments of scale.sh. PEERS names the further brokers.
+# LONG (300) is the length of the one run of services-lag, in seconds. QUEUES are the arguments of scale.sh.
 # A run that takes LIMIT seconds (60) too long, with declaring and deleting, breaks off: its broker starts anew, and goes on with the next row.
-# Needs RabbitMQ (see common.sh), openssl 3, /proc, and TMPDIR on a disk that allows direct I/O;
-# nats-server comes as a Go module, and ActiveMQ takes part if Debian's activemq is installed.
+# Needs RabbitMQ (see common.sh), openssl 3, /proc, and TMPDIR on a disk that allows direct I/O.
 . "$(dirname "$0")/common.sh"
 . test/compare/figures.sh
 declare -A groups=(
@@ -34,7 +33,7 @@ declare -A variants=(
 )
 mode=
 [[ ${1:-} != -[nw] ]] || { mode=$1 && shift; }
-runs=${1:-3} seconds=${2:-5} long=${LONG:-300} limit=${LIMIT:-60} peers=${PEERS-nats-server ActiveMQ}
+runs=${1:-3} seconds=${2:-5} long=${LONG:-300} limit=${LIMIT:-60}
 shift $(($# < 2 ? $# : 2))
 (($#)) || { mode=${mode:--w} && set -- criteria scale @services services-lag @everyday @protocols @more; }
 names=()
@@ -43,30 +42,7 @@ for name in "$@"; do
 	[[ $name == @(criteria|scale) ]] || names+=(${groups[$name]:-$name})
 done
 brokers=(brokerd RabbitMQ)
-declare -A port=([brokerd]=${BROKERD_PORT:-16672} [RabbitMQ]=${RABBIT_PORT:-15702} [nats-server]=${NATS_PORT:-15709} [ActiveMQ]=${ACTIVEMQ_PORT:-15708})
-# What nats-server has no counterpart for is left out. Its streams confirm before they sync.
-declare -A nats=(
-	[publish]="-kind memory -consumers 0"
-	[mixed]="-kind memory -producers 4 -consumers 4"
-	[large]="-kind core -size $((1 << 20))"
-	[persistent]="-kind file"
-	[rate]="-kind core -producers 100 -consumers 100 -rate 1000"
-	[fanout]="-kind core -consumers 100 -fanout"
-	[connections]="-kind core -producers 5000 -consumers 5000 -rate 1"
-	[backlog]="-kind memory -consumers 0"
-	[replicated]="-kind file"
-	[replicated:cluster]="-kind file"
-	[confirm-window:cluster]="-kind file -size 1024"
-)
-# ActiveMQ is driven by its own client, see activemq/Load.java.
-declare -A activemq=(
-	[confirm]="size=1024 window=1"
-	[confirm-50]="size=1024 window=1 producers=50 consumers=5"
-	[confirm-window]="size=1024 window=1000"
-	[transient]="size=16"
-	[large]="size=$((1 << 20))"
-	[persistent]="window=1000"
-)
+declare -A port=([brokerd]=${BROKERD_PORT:-16672} [RabbitMQ]=${RABBIT_PORT:-15702})
 ((${#names[@]} == 0)) || need_rabbit
 ulimit -n "$(ulimit -Hn)" # for 10,000 connections
 
@@ -78,11 +54,7 @@ for name in "${names[@]}"; do
 		echo "no row \"$name\": give a name of \"brokerctl perf scenario\", alone or with :quorum, :cluster or :tls, or one of: ${!variants[*]} ${!groups[*]}" >&2
 		exit 64
 	fi
-	[[ -z ${nats[$name]:-} || $peers != *nats-server* ]] || brokers[2]=nats-server
-	[[ -z ${activemq[$name]:-} || $peers != *ActiveMQ* ]] || brokers[3]=ActiveMQ
 done
-[[ -z ${brokers[2]:-} ]] || build_nats
-[[ -z ${brokers[3]:-} ]] || has_activemq || unset 'brokers[3]'
 declare -A roots=() # the pids of the nodes of each broker
 
 is_service() { [[ $1 == @(services|churn)* ]]; }
@@ -117,9 +89,6 @@ start() {
 		rm -f "$work/plugins"
 		start_rabbits "$1-node" "$at"
 		;;
-	nats-server:*) start_nats "$1-node" "$at" "$nodes" ;;
-	ActiveMQ:1) start_activemq "$1-node" "$at" ;;
-	ActiveMQ:3) return ;;
 	esac
 	roots[$1]=${pids[*]: -nodes}
 	wait_for "$at"
@@ -164,22 +133,9 @@ processes() {
 	for p in ${roots[$1]}; do family "$p"; done | while read -r p; do ! grep -qsxE 'brokerd|beam.smp' "/proc/$p/comm" || echo "$p"; done
 }
 
-measured() { [[ ($2 != nats-server || -n ${nats[$1]:-}) && ($2 != ActiveMQ || -n ${activemq[$1]:-}) ]]; }
-
 # measure ROW BROKER: adds the results of a run to files in $work, unless the broker does not bear it.
 measure() {
-	local out=$work/$1.$2 flow latency=latency flags window p
-	measured "$1" "$2" || return 0
-	if [[ $2 == @(nats-server|ActiveMQ) ]]; then
-		# shellcheck disable=SC2206 # lists
-		case $2 in
-		nats-server) flags=("$work/nats" -url "nats://127.0.0.1:${port[$2]}" -replicas "$nodes" -duration "${seconds}s" ${nats[$1]}) ;;
-		ActiveMQ) flags=("${activemq_load[@]}" "tcp://127.0.0.1:${port[$2]}" "$seconds" ${activemq[$1]}) ;;
-		esac
-		attempt "$1" "$2" "$seconds" "${flags[@]}" || return 0
-		awk '/on average/ {sub("/s", "", $2); print $2}' "$work/report" >>"$out.rate"
-		return
-	fi
+	local out=$work/$1.$2 flow latency=latency window p
 	scenario "$1" "$2" || return 0
 	for flow in received confirmed published; do [[ $(value $flow total) == 0 ]] || break; done
 	[[ $1 != services-lag* ]] || flow=confirmed
@@ -220,14 +176,13 @@ for setup in 1 3 tls; do
 	for name in "${names[@]}"; do
 		[[ $(setup_of "$name") == "$setup" ]] || continue
 		[[ $setup != tls || -n $tls ]] || use_tls
-		for broker in "${brokers[@]}"; do [[ -n ${roots[$broker]:-} ]] || ! measured "$name" "$broker" || start "$broker"; done
+		for broker in "${brokers[@]}"; do [[ -n ${roots[$broker]:-} ]] || start "$broker"; done
 		echo "$SECONDS s: measuring $name" >&2
 		for _ in $(seq "$runs"); do
 			for broker in "${brokers[@]}"; do measure "$name" "$broker"; done
 			[[ $name != services-lag* ]] || break
 		done
 		[[ ${name%:*} != services?(-100|-large) ]] || pace "$name"
-		stop ActiveMQ                           # its load leaves queues behind
 		[[ $name != mqtt ]] || stop RabbitMQ # it would work off its input for minutes
 	done
 	for broker in "${brokers[@]}"; do stop "$broker"; done
@@ -242,8 +197,7 @@ section() {
 }
 
 tables() {
-	local name row broker further=()
-	for broker in "${brokers[@]}"; do [[ $broker == @(brokerd|RabbitMQ) ]] || further+=("$broker"); done
+	local name row
 	for name in "${names[@]}"; do
 		row=("\`$name\`$(skipped "$name")" "$(spread "$name" brokerd)" "$(spread "$name" RabbitMQ)" "$(faster "$name")" "$(pair "$name" cpu)" "$(cheaper "$name")"
 			"$(pair "$name" bytes 1000)" "$(pair "$name" syncs)" "$(pair "$name" p99 1000)")
@@ -252,9 +206,7 @@ tables() {
 		elif is_service "$name"; then
 			cells "${row[@]}" >>"$work/services"
 		else
-			row+=("$(pair "$name" memory)")
-			for broker in disk "${further[@]}"; do row+=("$(shown "$name" "$broker" rate)"); done
-			cells "${row[@]}" >>"$work/single"
+			cells "${row[@]}" "$(pair "$name" memory)" "$(shown "$name" disk rate)" >>"$work/single"
 		fi
 	done
 	row=(load brokerd RabbitMQ ratio "CPU µs" ratio "disk KB" syncs "p99 ms")
@@ -263,7 +215,7 @@ tables() {
 	section lag "Confirms during $long s with a backlog of $(rounded "$long" 5) s" "${row[@]}" "p99.9 ms"
 	section criteria Targets
 	section scale "Many queues"
-	section single "Uniform loads" "${row[@]}" MiB dd "${further[@]}"
+	section single "Uniform loads" "${row[@]}" MiB dd
 }
 
 # plot: a bar for each median, of a length by its logarithm: 10 to 10,000,000 messages a second.
@@ -271,14 +223,14 @@ plot() {
 	local name broker
 	for name in "${names[@]}"; do
 		for broker in "${brokers[@]}"; do
-			if measured "$name" "$broker"; then echo "$name $broker $(figure "$name" "$broker" rate) $(rounded "$(figure "$name" "$broker" rate)")"; fi
+			echo "$name $broker $(figure "$name" "$broker" rate) $(rounded "$(figure "$name" "$broker" rate)")"
 		done
 	done | awk '
 		{ name[NR] = $1; broker[NR] = $2; rate[NR] = $3; label[NR] = $4 }
 		END {
 			printf "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"830\" height=\"%d\" font-family=\"sans-serif\" font-size=\"12\">\n", NR * 20 + 40
 			print "<rect width=\"100%\" height=\"100%\" fill=\"white\"/>"
-			fill["brokerd"] = "#0b7285"; fill["RabbitMQ"] = "#e8590c"; fill["nats-server"] = "#868e96"; fill["ActiveMQ"] = "#862e9c"
+			fill["brokerd"] = "#0b7285"; fill["RabbitMQ"] = "#e8590c"
 			for (i = 1; i <= NR; i++) {
 				length_ = rate[i] > 10 ? (log(rate[i]) / log(10) - 1) * 80 : 1
 				y += name[i] == name[i - 1] ? 16 : 24
