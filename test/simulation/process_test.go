@@ -95,6 +95,7 @@ func TestReplay(t *testing.T) {
 		}
 		save(resultFile, toJSON(r))
 	}()
+	testcluster.HealthyRoom = 3 << 30 // nodes tell each other of their room
 	testcluster.Run(t, w.run)
 }
 

@@ -61,15 +61,19 @@ func (d *disk) setFree(free *int64) {
 	d.free = free
 }
 
+// HealthyRoom is the most that the disk of a node inside Run has free. The real one may have
+// less. A test with a process of its own may lower it, so that other programs do not affect the run.
+var HealthyRoom int64 = math.MaxInt64
+
 // FreeBytes implements machine.Simulator. A killed process has room, so that it can end.
 func (p *process) FreeBytes() int64 {
 	d := &p.n.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.free == nil || !p.alive() {
-		return math.MaxInt64
+		return HealthyRoom
 	}
-	return *d.free
+	return min(*d.free, HealthyRoom)
 }
 
 // failsRead is for diskread.Inject. A killed process can read, so that it can end.
