@@ -2,11 +2,13 @@ package simulation
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"runtime"
 	"slices"
 	"strings"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -22,6 +24,7 @@ type usage struct {
 }
 
 func measure() usage {
+	synctest.Wait() // a goroutine that has yet to begin shows no function of its own
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.GC() // empties the pools
@@ -107,5 +110,5 @@ func (w *world) deleteAll() {
 func (w *world) awaitRelease(idle usage) {
 	w.deleteAll()
 	time.Sleep(groupLinger)
-	w.await("leak", func() error { return cmp.Or(w.dropRecords(), measure().exceeds(idle, len(w.members()))) })
+	w.await("leak", func() error { return errors.Join(w.dropRecords(), measure().exceeds(idle, len(w.members()))) })
 }
