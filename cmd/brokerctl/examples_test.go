@@ -64,7 +64,8 @@ var streaming = regexp.MustCompile(`^streams |^(stream_status|list_stream_tracki
 // linked are the commands that need a shovel and a federation link.
 var linked = regexp.MustCompile(`shovel|federation`)
 
-// diagnosing are the commands that would report what earlier examples have lost.
+// diagnosing are the commands that would report the losses and warnings of other examples, so they
+// run first.
 var diagnosing = regexp.MustCompile(`^(doctor|report)$`)
 
 // adjusting are the commands that change a running node.
@@ -77,21 +78,18 @@ var waiting = regexp.MustCompile(`_replica$|add.member|rebalance|cluster leave|t
 // TestEffects.
 var toldEffect = regexp.MustCompile(`(?m)^brokerctl: ((queue|exchange) '[^']*'|queues and exchanges that change): .*\n`)
 
-// repeatedFailure matches what doctor says if the refusals that earlier examples have met span half a
-// minute, as they do on a slow machine.
-var repeatedFailure = regexp.MustCompile(`(?m)^INFO +log: a warning repeats: admin change failed\n( .*\n)+`)
-
 // TestExamples runs the examples in the help of every command against a cluster of three nodes, and
 // compares what they print with golden files. The nodes take turns; with THOROUGH, what changes
 // nothing is asked of each.
 func TestExamples(t *testing.T) {
 	testwait.Long(t)
-	nodes := startCluster(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("BROKERCTL_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))
+	nodes, _ := startNodes(t, "node1", "node2", "node3") // the shared cluster has the warnings of other tests
 	e := &examples{nodes: nodes, temp: filepath.Dir(t.TempDir())}
 	e.prepare(t)
 	turn := 0
+	var later []func()
 	each(rootCommand("", false), func(cmd *cobra.Command) {
 		path := strings.TrimPrefix(strings.TrimPrefix(cmd.CommandPath(), "brokerctl"), " ")
 		if elsewhere[path] || cmd.Name() == "help" {
@@ -105,7 +103,7 @@ func TestExamples(t *testing.T) {
 		}
 		turn++ // whichever examples are run, each has its node
 		first := turn
-		t.Run(strings.ReplaceAll(path, " ", "/"), func(t *testing.T) {
+		test := func(t *testing.T) {
 			if waiting.MatchString(path) && !testwait.Thorough() {
 				t.Skip("it waits for real timers; set THOROUGH=1")
 			}
@@ -114,8 +112,17 @@ func TestExamples(t *testing.T) {
 				b.WriteString(e.run(t, path, strings.TrimSpace(line), first+i))
 			}
 			testdoc.File(t, filepath.Join(goldenDir, fileName(path)), []byte(b.String()))
-		})
+		}
+		run := func() { t.Run(strings.ReplaceAll(path, " ", "/"), test) }
+		if diagnosing.MatchString(path) {
+			run()
+		} else {
+			later = append(later, run)
+		}
 	})
+	for _, run := range later {
+		run()
+	}
 }
 
 // examples is the cluster that the examples are run against.
@@ -135,7 +142,7 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 	filled := !strings.Contains(path, "delete") && !answered && messages.MatchString(path)
 	if !answered { // a fixed answer does not depend on the cluster
 		special := replicated.MatchString(path) || streaming.MatchString(path) || linked.MatchString(path) || strings.HasPrefix(path, "mqtt ") ||
-			strings.HasPrefix(path, "delayed ") || strings.HasPrefix(path, "messages ") || diagnosing.MatchString(path)
+			strings.HasPrefix(path, "delayed ") || strings.HasPrefix(path, "messages ")
 		if !e.clean || !fixed || filled != e.filled || special {
 			e.reset(t, path, filled)
 		}
@@ -169,7 +176,7 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 			text += fmt.Sprintf("exit code %d\n", r.code)
 		}
 		text, _, _ = strings.Cut(text, "\nlogins:\n") // they depend on the earlier examples
-		text = e.normalize(path, repeatedFailure.ReplaceAllString(toldEffect.ReplaceAllString(text, ""), ""))
+		text = e.normalize(path, toldEffect.ReplaceAllString(text, ""))
 		if answer != "" && text != answer {
 			t.Errorf("%s answers\n%s\nanother node\n%s", n.name, text, answer)
 		}
@@ -323,15 +330,6 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	if strings.Contains(path, "vhost") || strings.Contains(path, "trac") || strings.Contains(path, "definitions") {
 		n.must(t, "vhosts", "set", "old", "--protected=false")
 		n.must(t, "vhosts", "set", "/", "--tracing=false", "--description=Default virtual host")
-	}
-	if diagnosing.MatchString(path) {
-		n.must(t, "losses", "intend", "--exchange", "*")
-		n.must(t, "losses", "intend", "--queue", "*")
-		for _, other := range e.nodes { // forget the bindings of earlier examples
-			b := other.node.Broker()
-			testwait.Until(t, other.name+" has caught up", func() bool { return b.Cluster().CatchUp(t.Context()) == nil })
-			b.Records().Changes().Reset()
-		}
 	}
 	if linked.MatchString(path) {
 		e.link(t)
