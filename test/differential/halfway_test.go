@@ -3,6 +3,7 @@
 package differential
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -65,9 +66,21 @@ func (g *generator) rivalPolicies() {
 			g.mark(target{key: q.name})
 		}
 		g.add("look at "+q.name, func(s *side) {
+			s.awaitLengthLimit(q.name)
 			s.facts.note("messages under the policies of "+q.name, fmt.Sprint(s.depth(q.name), " by ", s.describe(q.name).GetPolicy()))
 		})
 	}
 	fill(5)
 	g.queues, g.afterRestart = append(g.queues, q), slices.Insert(g.afterRestart, 0, func() { fill(1) })
+}
+
+// awaitLengthLimit waits until a queue is within the max-length of its policy. After a restart, it
+// drops its head only once it has read that from the disk. A policy with a key for another type of
+// queue may be listed and set no limit, so only the effective definition counts.
+func (s *side) awaitLengthLimit(queue string) {
+	_, answer := s.call("guest", "GET", "queues/~/"+queue, nil)
+	definition, _ := answer.(object)["effective_policy_definition"].(object)
+	if limit, ok := definition["max-length"].(json.Number); ok {
+		until("length limit in "+queue, func() bool { return int64(s.depth(queue)) <= must(limit.Int64()) })
+	}
 }
