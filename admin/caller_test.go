@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -15,8 +16,9 @@ type grantsOfOneVHost struct {
 func (g grantsOfOneVHost) AllowsVHost(name string) bool { return name == g.name }
 
 func TestCachedVisibility(t *testing.T) {
-	random, vhosts := testwait.Rand(t), []string{"", "a", "b"}
-	for range 30 {
+	random := testwait.Rand(t)
+	for _, family := range testawkward.Families(testawkward.NotEmpty) {
+		vhosts := append(family, "")
 		own := vhosts[random.IntN(len(vhosts))]
 		c := &caller{user: auth.Identity{Grants: grantsOfOneVHost{name: own}}}
 		visible := c.visible(monitoring)

@@ -4,14 +4,15 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/budget"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -50,10 +51,10 @@ func TestLargeBodies(t *testing.T) {
 			c.Channel(1)
 			c.Send(1, &wire.QueueDeclare{Exclusive: true})
 			q := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
-			random := rand.New(rand.NewPCG(1, 2))
+			random := testwait.Rand(t)
 			var want [][]byte
 			var frames []byte
-			for _, size := range []int{20_000, 131_064, 131_065, 10, 150_000, 262_128, 1 << 20, 3, 1<<20 + 17} {
+			for _, size := range slices.Concat([]int{20_000}, testawkward.Around(131_064), []int{10, 1 << 20, 3, 1<<20 + 17}) {
 				for _, part := range []int{131_064, 40_000} {
 					body := make([]byte, size)
 					for i := range body {

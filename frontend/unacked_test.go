@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // TestUnackedModel compares unacked with a map from delivery tag to offset.
@@ -22,7 +24,8 @@ func TestUnackedModel(t *testing.T) {
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"add": func(t *rapid.T) {
-				n := rapid.Uint32Range(1, 150).Draw(t, "n")
+				const wordBits = 64
+				n := uint32(testawkward.Rapid(t).SizeOr(rapid.IntRange(1, 150).Draw(t, "n"), wordBits))
 				next += uint64(rapid.IntRange(0, 1).Draw(t, "skipped")) // a delivery without acknowledgement in between
 				offset += uint64(rapid.IntRange(0, 1).Draw(t, "gap"))
 				c := rapid.SampledFrom(consumers).Draw(t, "consumer")

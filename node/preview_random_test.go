@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -34,6 +36,8 @@ func TestRandomPreviews(t *testing.T) {
 					nodes = 3
 				}
 				w := &previewWorld{three: &three{testcluster.Start(t, nodes), t}, Rand: rand.New(rand.NewPCG(uint64(seed), 0))}
+				short := func(name string) bool { return len(name) < 255 } // a letter goes before it
+				w.names = testawkward.New(rand.New(rand.NewPCG(uint64(seed), 1))).Names(8, testawkward.UTF8, testawkward.NoControls, short)
 				w.build()
 				for _, change := range []func() plannedChange{w.setPolicy, w.convert, w.setPolicy, w.deletePolicy, w.importFile, w.convert} {
 					tally[w.check(change())]++
@@ -52,6 +56,7 @@ type jsonObject = map[string]any
 type previewWorld struct {
 	*three
 	*rand.Rand
+	names                       []string // of queues after a q, and of exchanges after an x
 	queues, exchanges, bindings []jsonObject
 	publisher                   *channel
 	sent                        int
@@ -78,8 +83,8 @@ func (w *previewWorld) admin() *testcluster.Admin { return w.Nodes[w.IntN(len(w.
 func (w *previewWorld) tell(v ...any) { w.story = append(w.story, fmt.Sprintln(v...)) }
 
 // anyKey and anyExchange may name what does not exist, or not yet.
-func (w *previewWorld) anyKey() string      { return fmt.Sprint("q", w.IntN(6)) }
-func (w *previewWorld) anyExchange() string { return fmt.Sprint("x", w.IntN(4)) }
+func (w *previewWorld) anyKey() string      { return "q" + w.names[w.IntN(6)] }
+func (w *previewWorld) anyExchange() string { return "x" + w.names[w.IntN(4)] }
 
 // limits returns keys that operator policies have too.
 func (w *previewWorld) limits(percent int) jsonObject {
@@ -115,7 +120,7 @@ func (w *previewWorld) addQueue() {
 	for key, v := range keys {
 		args["x-"+key] = v
 	}
-	w.queues = append(w.queues, jsonObject{"name": fmt.Sprint("q", len(w.queues)), "durable": true, "arguments": args})
+	w.queues = append(w.queues, jsonObject{"name": "q" + w.names[len(w.queues)], "durable": true, "arguments": args})
 }
 
 func (w *previewWorld) addExchange() {
@@ -123,7 +128,7 @@ func (w *previewWorld) addExchange() {
 	if w.chance(40) {
 		args["alternate-exchange"] = w.anyExchange()
 	}
-	w.exchanges = append(w.exchanges, jsonObject{"name": fmt.Sprint("x", len(w.exchanges)), "durable": true, "arguments": args,
+	w.exchanges = append(w.exchanges, jsonObject{"name": "x" + w.names[len(w.exchanges)], "durable": true, "arguments": args,
 		"type": w.oneOf("direct", "direct", "topic", "topic", "fanout", "fanout", "headers", "x-random")})
 }
 
@@ -139,8 +144,10 @@ func (w *previewWorld) addBinding() {
 }
 
 func (w *previewWorld) policy(name string, operator bool) *adminv1.Policy {
+	some := func() string { return regexp.QuoteMeta(w.anyKey()) }
+	half := "^q(" + regexp.QuoteMeta(w.names[0]) + "|" + regexp.QuoteMeta(w.names[1]) + "|" + regexp.QuoteMeta(w.names[2]) + ")$"
 	p := &adminv1.Policy{Vhost: "/", Name: name, Operator: operator, Priority: w.Int32N(3),
-		Pattern: w.oneOf(w.anyKey(), w.anyKey()+"|"+w.anyKey(), "q[0-2]", "^q"), ApplyTo: w.oneOf("queues", "queues", "classic_queues", "quorum_queues")}
+		Pattern: w.oneOf(some(), some()+"|"+some(), half, "^q"), ApplyTo: w.oneOf("queues", "queues", "classic_queues", "quorum_queues")}
 	keys := w.limits(80)
 	if w.chance(8) || len(keys) == 0 {
 		keys["queue-type"] = w.oneOf("classic", "quorum")
@@ -249,7 +256,7 @@ func (w *previewWorld) convert() plannedChange {
 	}
 	if w.chance(80) { // a policy that waits for the new type
 		p := w.policy("typed", w.chance(25))
-		p.Pattern, p.ApplyTo, p.Priority = name, kind+"_queues", 2
+		p.Pattern, p.ApplyTo, p.Priority = regexp.QuoteMeta(name), kind+"_queues", 2
 		w.prepare(p)
 	}
 	w.fill()

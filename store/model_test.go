@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // model is what the store should hold.
@@ -78,7 +79,8 @@ func TestModel(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"put": func(t *rapid.T) {
 				q := m.queue(t)
-				n := rapid.IntRange(1, 70).Draw(t, "records")
+				const halfWord = 32 // of a bitmap
+				n := testawkward.Rapid(t).SizeOr(rapid.IntRange(1, 70).Draw(t, "records"), halfWord)
 				op := put(q, m.next[q], n)
 				op.Desc.Spill = rapid.Bool().Draw(t, "spill")
 				op.Lazy = rapid.Bool().Draw(t, "lazy")
@@ -116,6 +118,14 @@ func TestModel(t *testing.T) {
 				if err := errors.Join(tidy(s), (&reclaim{s: s}).step()); err != nil {
 					t.Fatal(err)
 				}
+			},
+			"at a limit": func(t *rapid.T) {
+				q := m.queue(t)
+				size := testawkward.Rapid(t).Size(s.opt.Inline, minMapped, maxRedo)
+				op := sizedOp(q, m.next[q], size)
+				m.next[q]++
+				submit(op)
+				m.blocks[blockID{q, op.Desc.Base}] = op
 			},
 			"large": func(t *rapid.T) {
 				q := m.queue(t)
@@ -235,6 +245,12 @@ func TestModel(t *testing.T) {
 }
 
 func largeOp(queue, base uint64) *block.Op { return put(queue, base, 1, 1, partLen+100) }
+
+// sizedOp returns the put of a block whose stored form has size bytes, or as few as it can.
+func sizedOp(queue, base uint64, size int) *block.Op {
+	overhead := block.HeaderLen + int(put(queue, base, 1, 1, size).Desc.Size) - size
+	return put(queue, base, 1, 1, max(size-overhead, 0))
+}
 
 // compare checks what was recovered.
 func (m *model) compare(rec map[uint64]*block.Recovered) error {

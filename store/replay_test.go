@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -110,10 +110,10 @@ func TestReplayIsBounded(t *testing.T) {
 func TestPowerCutAfterConfirm(t *testing.T) {
 	t.Parallel()
 	s, p := openOnPlatter(t, t.TempDir())
-	r := rand.New(rand.NewPCG(1, 2))
+	r := testwait.Rand(t)
 	var want []uint64
 	for base := range uint64(60) {
-		op := put(1, base, 1, 1, []int{16, 300, 1024, 5000, 100 << 10}[r.IntN(5)])
+		op := sizedOp(1, base, testawkward.New(r).SizeOr([]int{100, 400, 1024, 5000, 100 << 10}[r.IntN(5)], s.opt.Inline, maxRedo))
 		if base >= 51 { // the value file changes while no keys are synced
 			op = put(1, base, 1, 1, 2<<20)
 		}

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 func TestParseArgument(t *testing.T) {
@@ -102,7 +102,7 @@ func TestValueRoundTrip(t *testing.T) {
 }
 
 func drawValue(t *rapid.T, depth int) *adminv1.Value {
-	most := 8
+	awkward, most := testawkward.Rapid(t), 8
 	if depth > 3 {
 		most = 6
 	}
@@ -116,7 +116,8 @@ func drawValue(t *rapid.T, depth int) *adminv1.Value {
 	case 3:
 		return &adminv1.Value{Kind: &adminv1.Value_DoubleValue{DoubleValue: rapid.Float64Range(-1e6, 1e6).Draw(t, "double")}}
 	case 4:
-		return &adminv1.Value{Kind: &adminv1.Value_StringValue{StringValue: rapid.StringN(0, 10, 40).Draw(t, "text")}}
+		text := testawkward.Pick(awkward, awkward.Name(testawkward.UTF8), rapid.StringN(0, 10, 40).Draw(t, "text"))
+		return &adminv1.Value{Kind: &adminv1.Value_StringValue{StringValue: text}}
 	case 5:
 		return &adminv1.Value{Kind: &adminv1.Value_BytesValue{BytesValue: rapid.SliceOfN(rapid.Byte(), 1, 10).Draw(t, "bytes")}}
 	case 6:
@@ -130,7 +131,7 @@ func drawValue(t *rapid.T, depth int) *adminv1.Value {
 	}
 	fields := map[string]*adminv1.Value{}
 	for range rapid.IntRange(0, 3).Draw(t, "fields") {
-		fields[rapid.StringMatching(`[a-z]{1,5}`).Draw(t, "name")] = drawValue(t, depth+1)
+		fields[awkward.Name(testawkward.UTF8)] = drawValue(t, depth+1)
 	}
 	return &adminv1.Value{Kind: &adminv1.Value_TableValue{TableValue: &adminv1.Table{Fields: fields}}}
 }

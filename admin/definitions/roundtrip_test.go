@@ -3,7 +3,6 @@ package definitions
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"math"
 	"testing"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // fieldValue draws a value that JSON can hold, of any width that clients use.
@@ -60,8 +60,10 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) name(what string, i int) string {
-	return fmt.Sprintf("%s%d %s", what, i, rapid.StringMatching(`[a-zäß"\\/. ]{0,5}x`).Draw(w.t, "name"))
+// names draws up to most names for the objects of one kind.
+func (w *world) names(kind string, most int) []string {
+	n := rapid.IntRange(0, most).Draw(w.t, kind)
+	return testawkward.Rapid(w.t).Names(n, testawkward.NotEmpty, testawkward.UTF8, testawkward.NoControls)
 }
 
 func (w *world) of(list []string) string { return rapid.SampledFrom(list).Draw(w.t, "of") }
@@ -69,8 +71,11 @@ func (w *world) of(list []string) string { return rapid.SampledFrom(list).Draw(w
 func (w *world) make(ctx context.Context) {
 	t, b := w.t, w.b
 	w.vhosts, w.users = []string{"/"}, []string{"guest"}
-	for i := range rapid.IntRange(0, 2).Draw(t, "vhosts") {
-		v := meta.VHost{Name: w.name("v", i), Description: rapid.String().Draw(t, "description"),
+	for _, name := range w.names("vhosts", 2) {
+		if name == "/" { // it exists already
+			continue
+		}
+		v := meta.VHost{Name: name, Description: rapid.String().Draw(t, "description"),
 			Tags:             rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z]{1,3}`), 0, 2, rapid.ID[string]).Draw(t, "tags"),
 			DefaultQueueType: rapid.SampledFrom([]string{"", "classic"}).Draw(t, "type"), Tracing: rapid.Bool().Draw(t, "tracing")}
 		_, err := b.Admin().PutVHost(ctx, v)
@@ -80,7 +85,7 @@ func (w *world) make(ctx context.Context) {
 			w.must(b.Admin().SetVHostLimits(ctx, v.Name, cluster.Limits{cluster.MaxQueues: rapid.Int64Range(50, 90).Draw(t, "limit")}))
 		}
 	}
-	for i := range rapid.IntRange(0, 2).Draw(t, "users") {
+	for _, name := range w.names("users", 2) {
 		s := cluster.Secret{}
 		switch rapid.IntRange(0, 3).Draw(t, "secret") {
 		case 0:
@@ -91,7 +96,6 @@ func (w *world) make(ctx context.Context) {
 			s = cluster.Secret{Algorithm: meta.HashArgon2id,
 				Hash: []byte("$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHRzYWx0c2FsdA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA")}
 		}
-		name := w.name("u", i)
 		_, err := b.Admin().PutUser(ctx, name, s, rapid.SampledFrom([][]string{nil, {"management"}, {"monitoring", "policymaker"}}).Draw(t, "tags"))
 		w.must(err)
 		w.users = append(w.users, name)
@@ -104,15 +108,15 @@ func (w *world) make(ctx context.Context) {
 		_, err = b.Admin().SetTopicPermission(ctx, meta.TopicPermission{User: name, VHost: w.of(w.vhosts), Exchange: "x", Write: expr.Draw(t, "w"), Read: expr.Draw(t, "r")})
 		w.must(err)
 	}
-	for i := range rapid.IntRange(0, 2).Draw(t, "policies") {
-		_, err := b.Admin().PutPolicy(ctx, meta.Policy{VHost: w.of(w.vhosts), Name: w.name("p", i), Operator: rapid.Bool().Draw(t, "operator"),
-			Pattern: "^q", ApplyTo: rapid.SampledFrom([]string{"", "all", "queues", "classic_queues"}).Draw(t, "to"),
+	for _, name := range w.names("policies", 2) {
+		_, err := b.Admin().PutPolicy(ctx, meta.Policy{VHost: w.of(w.vhosts), Name: name, Operator: rapid.Bool().Draw(t, "operator"),
+			Pattern: "^a", ApplyTo: rapid.SampledFrom([]string{"", "all", "queues", "classic_queues"}).Draw(t, "to"),
 			Priority: rapid.Int32().Draw(t, "priority"), Definition: []byte(`{ "max-length": 7, "expires": 60000 }`)})
 		w.must(err)
 		value := []byte(`{"b": [1, 2.0, null], "a": "x"}`)
-		_, err = b.Admin().PutParameter(ctx, meta.Parameter{Name: w.name("g", i), Value: value})
+		_, err = b.Admin().PutParameter(ctx, meta.Parameter{Name: name, Value: value})
 		w.must(err)
-		_, err = b.Admin().PutParameter(ctx, meta.Parameter{VHost: w.of(w.vhosts), Component: "shovel", Name: w.name("n", i), Value: value})
+		_, err = b.Admin().PutParameter(ctx, meta.Parameter{VHost: w.of(w.vhosts), Component: "shovel", Name: name, Value: value})
 		w.must(err)
 	}
 	w.topology(ctx)
@@ -120,15 +124,15 @@ func (w *world) make(ctx context.Context) {
 
 func (w *world) topology(ctx context.Context) {
 	t, b := w.t, w.b
-	for i := range rapid.IntRange(0, 4).Draw(t, "queues") {
-		q := meta.Queue{VHost: w.of(w.vhosts), Name: w.name("q", i)}
+	for _, name := range w.names("queues", 4) {
+		q := meta.Queue{VHost: w.of(w.vhosts), Name: name}
 		_, _, err := b.Admin().DeclareQueue(ctx, q.VHost, cluster.QueueSpec{Name: q.Name, Durable: rapid.Bool().Draw(t, "durable"),
 			AutoDelete: rapid.Bool().Draw(t, "auto"), Arguments: arguments(2).Draw(t, "arguments")})
 		w.must(err)
 		w.queues = append(w.queues, q)
 	}
-	for i := range rapid.IntRange(0, 4).Draw(t, "exchanges") {
-		x := meta.Exchange{VHost: w.of(w.vhosts), Name: w.name("x", i), Type: rapid.SampledFrom([]string{"direct", "fanout", "topic", "headers"}).Draw(t, "type")}
+	for _, name := range w.names("exchanges", 4) {
+		x := meta.Exchange{VHost: w.of(w.vhosts), Name: name, Type: rapid.SampledFrom([]string{"direct", "fanout", "topic", "headers"}).Draw(t, "type")}
 		_, err := b.Admin().DeclareExchange(ctx, x.VHost, cluster.ExchangeSpec{Name: x.Name, Type: x.Type, Durable: rapid.Bool().Draw(t, "durable"),
 			Internal: rapid.Bool().Draw(t, "internal"), Arguments: arguments(1).Draw(t, "arguments")})
 		w.must(err)
@@ -139,7 +143,7 @@ func (w *world) topology(ctx context.Context) {
 			return
 		}
 		q := rapid.SampledFrom(w.queues).Draw(t, "queue")
-		bind := meta.Binding{VHost: q.VHost, Source: "amq.topic", Destination: q.Name, RoutingKey: rapid.StringN(0, 10, 60).Draw(t, "key"),
+		bind := meta.Binding{VHost: q.VHost, Source: "amq.topic", Destination: q.Name, RoutingKey: testawkward.Rapid(t).Name(testawkward.UTF8),
 			Arguments: arguments(1).Draw(t, "arguments").Encode()}
 		_, err := b.Admin().Bind(ctx, bind)
 		w.must(err)

@@ -11,13 +11,15 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 func drawRecord(t *rapid.T) Record {
 	text := func(most int, what string) []byte {
-		return bytes.Repeat([]byte{rapid.Byte().Draw(t, what)}, rapid.IntRange(0, most).Draw(t, what+" length"))
+		const longerVarint = 128
+		length := testawkward.Rapid(t).SizeOr(rapid.IntRange(0, most).Draw(t, what+" length"), longerVarint)
+		return bytes.Repeat([]byte{rapid.Byte().Draw(t, what)}, min(length, most))
 	}
 	return Record{
 		Flags:         Flags(rapid.IntRange(0, 3).Draw(t, "flags")),

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"pgregory.net/rapid"
 )
 
@@ -337,7 +337,8 @@ func TestMalformedProperties(t *testing.T) {
 // TestModel lets messages die at random and compares with a list of deaths kept aside.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		name := rapid.SampledFrom([]string{"a", "b", "c", strings.Repeat("long", 60)})
+		names := testawkward.Rapid(t).Names(4, testawkward.NotEmpty)
+		name := rapid.SampledFrom(names)
 		own := wire.Table{{Name: "z", Value: wire.Double(1.5)}, {Name: "a", Value: wire.TableValue(wire.Table{{Name: "b", Value: wire.Void()}})}}
 		p := wire.Properties{Headers: own, Priority: 3}
 		var want []Death
@@ -385,7 +386,7 @@ func TestModel(t *testing.T) {
 			if p.Has(wire.FlagExpiration) || p.Priority != 3 || !p.Headers[:2].Equal(own) || len(p.Headers) != 9 {
 				t.Fatalf("other properties changed: %+v", p)
 			}
-			for _, q := range []string{"a", "b", "c"} {
+			for _, q := range names {
 				if got, want := Cycle(out, q, reason, math.MaxInt), inCycle(want, q); got != want {
 					t.Fatalf("cycle to %s is %v, want %v: %+v", q, got, want, next)
 				}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 func key(n int) (k Key) {
@@ -56,7 +57,8 @@ func TestModel(t *testing.T) {
 				var entries []byte
 				var last uint64
 				stride := rapid.Uint64Range(0, 5).Draw(t, "stride")
-				for range rapid.SampledFrom([]int{1, 1, 1, 10, 100, 5000}).Draw(t, "batch") {
+				batch := rapid.SampledFrom([]int{1, 1, 1, 10, 100}).Draw(t, "batch")
+				for range testawkward.Rapid(t).SizeOr(batch, fewEntries, min(o.Size, manyEntries)) {
 					k := key(int(added*stride) % (3*o.Size + 1))
 					now++ // so that the order is clear after a restart
 					got, want := w.Known(k, now), known(k)

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -160,8 +161,6 @@ func matched(t Table, key string, h wire.Table) []dest {
 }
 
 var (
-	drawWord  = rapid.SampledFrom([]string{"a", "b", "c", "", "*", "#", "#"})
-	drawKey   = rapid.Custom(func(t *rapid.T) string { return strings.Join(rapid.SliceOfN(drawWord, 0, 6).Draw(t, "words"), ".") })
 	drawValue = rapid.SampledFrom([]wire.Value{
 		wire.String("1"), wire.String("2"), wire.String(""), wire.Int32(1), wire.Int64(1), wire.Int64(2), wire.Int64(-1),
 		{Kind: wire.KindUint8, Int: 1}, {Kind: wire.KindInt8, Int: -1}, wire.Double(1), {Kind: wire.KindFloat, Float: 1}, wire.Double(1.5), wire.Bool(true),
@@ -176,6 +175,15 @@ var (
 		return rapid.SliceOfNDistinct(drawField, 0, 5, func(f wire.Field) string { return f.Name }).Draw(t, "fields")
 	})
 )
+
+// drawWords returns a generator of wildcards and a few words.
+func drawWords(t *rapid.T) *rapid.Generator[string] {
+	return rapid.SampledFrom(append(testawkward.Rapid(t).Names(3, testawkward.Without(".")), "", "*", "#", "#"))
+}
+
+func keysOf(word *rapid.Generator[string], least, most int) *rapid.Generator[string] {
+	return rapid.Map(rapid.SliceOfN(word, least, most), func(words []string) string { return strings.Join(words, ".") })
+}
 
 func drawArguments(t *rapid.T) wire.Table {
 	args := drawHeaders.Draw(t, "arguments")
@@ -196,6 +204,7 @@ func TestTablesAgainstModel(t *testing.T) {
 				}
 				cur := version{Lookup(typ).New(nil), model{typ: typ}}
 				var history []version
+				drawKey := keysOf(drawWords(t), 0, 6)
 				few := rapid.SampledFrom([]int{2, 14}).Draw(t, "destinations")
 				for range rapid.IntRange(1, 40).Draw(t, "steps") {
 					next := version{model: model{typ, slices.Clone(cur.model.bindings)}}
@@ -282,10 +291,12 @@ func TestHeadersIndexAgainstModel(t *testing.T) {
 func TestTopicLongKeysMatchAlike(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		tab := Lookup(Topic).New(nil)
-		for i, p := range rapid.SliceOfN(drawKey, 1, 20).Draw(t, "patterns") {
+		word := drawWords(t)
+		for i, p := range rapid.SliceOfN(keysOf(word, 0, 6), 1, 20).Draw(t, "patterns") {
 			tab = tab.With(Binding{Key: p, To: dest(i)})
 		}
-		key := drawKey.Draw(t, "key")
+		length := testawkward.Rapid(t).SizeOr(rapid.IntRange(1, 6).Draw(t, "length"), maxWords)
+		key := keysOf(word, length, length).Draw(t, "key")
 		if key == "" {
 			key = "a"
 		}

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/wire10"
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 const sql, selector, properties, application = 0x120, 0x468c_0000_0004, 0x173, 0x174
@@ -119,10 +119,14 @@ func TestFiltersAndRefusals(t *testing.T) {
 
 func TestLikeAgreesWithRegexp(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		source := rapid.StringMatching(`[aü_%]{0,6}`).Draw(t, "pattern")
+		names := testawkward.Rapid(t).Names(2, testawkward.UTF8)
+		text := func(most int, parts ...string) *rapid.Generator[string] {
+			return rapid.Map(rapid.SliceOfN(rapid.SampledFrom(parts), 0, most), func(s []string) string { return strings.Join(s, "") })
+		}
+		source := text(6, names[0], names[1], "_", "%").Draw(t, "pattern")
 		p, _ := newPattern(source, noEscape)
-		model := regexp.MustCompile("^" + strings.NewReplacer("_", ".", "%", ".*").Replace(source) + "$")
-		for _, s := range rapid.SliceOfN(rapid.StringMatching(`[aü]{0,7}`), 20, 20).Draw(t, "subjects") {
+		model := regexp.MustCompile("(?s)^" + strings.NewReplacer("_", ".", "%", ".*").Replace(regexp.QuoteMeta(source)) + "$")
+		for _, s := range rapid.SliceOfN(text(7, names[0], names[1], "ü"), 20, 20).Draw(t, "subjects") {
 			if want := model.MatchString(s); !p.match(textValue(s)).is(want) {
 				t.Fatalf("%q: want %v", s, want)
 			}

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // TestGroupModel compares a queue with groups to a plain list of messages. Each delivery must be
@@ -59,6 +60,7 @@ type groupWorld struct {
 	raft    *epochLog
 	clock   *clockAt
 	clients []*groupClient
+	keys    []string // of the groups, and the empty one of no group
 
 	mu       sync.Mutex // guards the messages and wrong against the runner
 	messages []*groupMessage
@@ -70,7 +72,7 @@ const groupRetry = 30
 func pick[T any](t *rapid.T, what string, list ...T) T { return rapid.SampledFrom(list).Draw(t, what) }
 
 func newGroupWorld(t *rapid.T, kind string) *groupWorld {
-	w := &groupWorld{clock: newClock(1000)}
+	w := &groupWorld{clock: newClock(1000), keys: append(testawkward.Rapid(t).Names(4, testawkward.NotEmpty), "")}
 	set := byRoutingKey(pick[int32](t, "in flight", 1, 1, 3))
 	set.DeadLetters, set.LeastBusy = true, pick(t, "least busy", false, true)
 	set.Retry, set.MaxLength = Retry{Failed: true, Min: groupRetry, Max: groupRetry}, pick[int64](t, "length", None, None, 12)
@@ -254,7 +256,7 @@ func (w *groupWorld) publish(t *rapid.T) {
 	for range pick(t, "blocks", 1, 3, 12) {
 		p := &Publication{}
 		for range min(pick(t, "count", 1, 4, 2), 40_000/size) {
-			m := &groupMessage{id: uint64(len(w.messages)), key: pick(t, "key", "a", "b", "c", "d", ""),
+			m := &groupMessage{id: uint64(len(w.messages)), key: pick(t, "key", w.keys...),
 				priority: pick(t, "priority", 0, w.opts.MaxPriority), deadline: pick(t, "deadline", 0, 0, 0, w.clock.now()+45)}
 			r := rec(m.id, size, w.opts.Durable)
 			r.RoutingKey, r.Priority, r.Deadline = []byte(m.key), m.priority, m.deadline

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // TestModel feeds the engine random events and compares it with a list of messages after each.
@@ -33,7 +34,14 @@ func TestModel(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				w := newWorld(t, v.durable, v.memory(), v.retry)
 				acts := w.actions(v.faults)
-				acts[""] = func(*rapid.T) { w.check() }
+				restart, restarts := testawkward.Rapid(t).Restarts(), v.durable && rapid.Bool().Draw(t, "restarts")
+				acts[""] = func(*rapid.T) {
+					w.check()
+					if restarts && restart() {
+						w.restart()
+						w.check()
+					}
+				}
 				t.Repeat(acts)
 				if rapid.IntRange(0, 4).Draw(t, "end") == 0 {
 					w.drop()
@@ -81,17 +89,18 @@ func (w *world) actions(faults bool) map[string]func(*rapid.T) {
 }
 
 func (w *world) doPublish(t *rapid.T) {
+	awkward := testawkward.Rapid(t)
 	kind := rapid.SampledFrom([]string{"persistent", "persistent", "transient", "mixed"}).Draw(t, "kind")
 	for range rapid.IntRange(1, 12).Draw(t, "publications") {
 		switch rapid.IntRange(0, 3).Draw(t, "shape") {
 		case 0:
 			w.publish(rapid.IntRange(1, 3).Draw(t, "n"), 16, rapid.IntRange(1, 3).Draw(t, "parts"), kind)
 		case 1:
-			w.publish(rapid.IntRange(1, 200).Draw(t, "n"), 50, 1, kind)
+			w.publish(awkward.SizeOr(rapid.IntRange(1, 200).Draw(t, "n"), maxRun), 50, 1, kind)
 		case 2:
 			w.publish(rapid.IntRange(1, 20).Draw(t, "n"), 6000, rapid.IntRange(1, 3).Draw(t, "parts"), kind)
 		default:
-			w.publish(rapid.IntRange(1, 3).Draw(t, "n"), 40<<10, 1, kind)
+			w.publish(rapid.IntRange(1, 3).Draw(t, "n"), awkward.SizeOr(40<<10, block.LargeBody), 1, kind)
 		}
 		settled(w.q)
 	}
@@ -118,7 +127,7 @@ func (w *world) doConsume(t *rapid.T) {
 	c.NoAck = rapid.IntRange(0, 3).Draw(t, "noAck") == 0
 	c.Exclusive = rapid.IntRange(0, 5).Draw(t, "exclusive") == 0
 	c.Priority = int32(rapid.IntRange(-1, 1).Draw(t, "priority"))
-	c.Prefetch = rapid.SampledFrom([]int{0, 1, 7, 300}).Draw(t, "prefetch")
+	c.Prefetch = testawkward.Rapid(t).SizeOr(rapid.SampledFrom([]int{0, 1, 7, 300}).Draw(t, "prefetch"), maxRun)
 	w.mu.Lock()
 	inUse := len(w.receivers) > 0 && (c.Exclusive || w.receivers[0].Exclusive)
 	w.receivers = append(w.receivers, c)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // pairLog is one log for several queues, scripted like scriptLog: ops of all queues are claimed and
@@ -416,10 +417,10 @@ func (w *moves) answers() {
 func (w *moves) doPublish(t *rapid.T) {
 	w.check() // refusals so far belong to the settings so far
 	n := rapid.IntRange(1, 30).Draw(t, "n")
-	size := rapid.SampledFrom([]int{8, 100, 3000, 40 << 10}).Draw(t, "size")
+	size := testawkward.Rapid(t).SizeOr(rapid.SampledFrom([]int{8, 100, 3000}).Draw(t, "size"), block.LargeBody)
 	ttl := rapid.SampledFrom([]int64{-1, -1, 0, 5, 40, 300}).Draw(t, "ttl")
 	transient := rapid.IntRange(0, 4).Draw(t, "transient") == 0
-	if size > block.LargeBody {
+	if size >= block.LargeBody-1 {
 		n = 1
 	}
 	p := &Publication{}

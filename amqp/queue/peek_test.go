@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // peekAll reads the whole queue in pages of n and returns the ids.
@@ -67,7 +68,7 @@ func TestPeekShowsWhatComes(t *testing.T) {
 			switch rapid.SampledFrom([]string{"publish", "publish", "get", "requeue", "ack", "flush", "purge"}).Draw(t, "step") {
 			case "publish":
 				n := uint64(rapid.IntRange(1, 60).Draw(t, "n"))
-				size := rapid.SampledFrom([]int{8, 2000, block.LargeBody}).Draw(t, "size")
+				size := testawkward.Rapid(t).SizeOr(rapid.SampledFrom([]int{8, 2000}).Draw(t, "size"), block.LargeBody)
 				persistent := rapid.Bool().Draw(t, "persistent")
 				for id := next; id < next+n; id++ {
 					p := &Publication{}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // savedQueue collects what Save finds, over several calls.
@@ -101,7 +102,7 @@ func TestSaveAndRestore(t *testing.T) {
 			switch rapid.SampledFrom([]string{"publish", "publish", "get", "settle", "settle", "flush", "save"}).Draw(r, "step") {
 			case "publish":
 				n := uint64(rapid.IntRange(1, 60).Draw(r, "n"))
-				size := rapid.SampledFrom([]int{8, 2000, block.LargeBody}).Draw(r, "size")
+				size := testawkward.Rapid(r).SizeOr(rapid.SampledFrom([]int{8, 2000}).Draw(r, "size"), block.LargeBody)
 				for id := next; id < next+n; id++ {
 					p := &Publication{}
 					m := rec(id, size, rapid.Bool().Draw(r, "persistent"))

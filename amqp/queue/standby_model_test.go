@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -134,7 +135,7 @@ func (w *mirror) where(match func(*mirrored) bool) []uint64 {
 }
 
 func (w *mirror) publish() {
-	size := []int{8, 8, 5000, block.LargeBody}[w.r.IntN(4)]
+	size := testawkward.New(w.r).SizeOr([]int{8, 8, 5000}[w.r.IntN(3)], block.LargeBody)
 	for range 1 + w.r.IntN(6) {
 		w.last++
 		r := marked(w.last, fmt.Sprint(w.last), w.r.IntN(4) > 0)

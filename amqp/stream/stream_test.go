@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +13,8 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestOnlyCommittedMessagesAreRead(t *testing.T) {
@@ -73,12 +74,15 @@ func TestDeduplication(t *testing.T) {
 // TestReadersAgainstModel reads a random stream in random ways, while it is written and afterwards.
 func TestReadersAgainstModel(t *testing.T) {
 	inWorld(t, func(w *world) {
-		rnd := rand.New(rand.NewPCG(1, 2))
+		rnd := testwait.Rand(t)
+		awkward := testawkward.New(rnd)
+		names := awkward.Names(2, testawkward.NotEmpty)
+		wanted, other := names[0], names[1]
 		var bodies, values []string
 		entry := func(messages int) string {
-			value := []string{"", "/red", "/blue", "/"}[rnd.IntN(4)]
+			value := []string{"", "/" + wanted, "/" + other, "/"}[rnd.IntN(4)]
 			for range messages {
-				size := []int{0, 1, 10, 10, 100, 2000, 2000, 20_000}[rnd.IntN(8)]
+				size := awkward.SizeOr([]int{0, 1, 10, 10, 100, 2000, 2000, 20_000}[rnd.IntN(8)], apartLen)
 				bodies, values = append(bodies, fmt.Sprint(len(bodies), strings.Repeat(".", size))), append(values, value)
 			}
 			return strings.Join(bodies[len(bodies)-messages:], "+") + value
@@ -95,7 +99,7 @@ func TestReadersAgainstModel(t *testing.T) {
 			w.log.finish(plenty, nil)
 			r := queue.Reading{From: at(rnd.Uint64N(uint64(len(bodies) + 9))), Packed: rnd.IntN(3) == 0}
 			if !r.Packed && rnd.IntN(2) == 0 {
-				r.Filter = queue.Filter{Values: []string{"red", ""}, Unfiltered: rnd.IntN(2) == 0}
+				r.Filter = queue.Filter{Values: []string{wanted, ""}, Unfiltered: rnd.IntN(2) == 0}
 			}
 			clients = append(clients, w.consume(r, rnd.IntN(3)))
 			for _, c := range clients {
@@ -106,7 +110,7 @@ func TestReadersAgainstModel(t *testing.T) {
 		for _, c := range clients {
 			var want []string
 			for i, f := int(c.Stream.From.Offset), c.Stream.Filter; i < len(bodies); i++ {
-				if f.Values == nil || values[i] != "/blue" && (values[i] != "" || f.Unfiltered) {
+				if f.Values == nil || values[i] != "/"+other && (values[i] != "" || f.Unfiltered) {
 					want = append(want, fmt.Sprint(i, ":", bodies[i]))
 				}
 			}

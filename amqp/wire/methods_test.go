@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 const emptyTable = "\x00\x00\x00\x00"
@@ -262,7 +262,7 @@ func drawMethod(t *rapid.T) Method {
 		case bool:
 			f.SetBool(rapid.Bool().Draw(t, name))
 		case string:
-			f.SetString(rapid.StringN(-1, -1, 255).Draw(t, name))
+			f.SetString(shortString.Filter(testawkward.UTF8).Draw(t, name))
 		case []byte:
 			f.SetBytes(rapid.SliceOfN(rapid.Byte(), 1, 300).Draw(t, name))
 		case Table:

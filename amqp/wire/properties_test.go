@@ -26,7 +26,7 @@ func drawProperties(t *rapid.T) Properties {
 		case FlagTimestamp:
 			p.Timestamp = rapid.Uint64().Draw(t, "timestamp")
 		default:
-			*p.text(f) = rapid.StringN(-1, -1, 255).Draw(t, "text")
+			*p.text(f) = shortString.Draw(t, "text")
 		}
 	}
 	return p

@@ -9,12 +9,17 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 var allKinds = []Kind{
 	KindBool, KindInt8, KindUint8, KindInt16, KindUint16, KindInt32, KindUint32, KindInt64, KindFloat, KindDouble,
 	KindDecimal, KindString, KindTimestamp, KindVoid, KindBinary, KindArray, KindTable,
 }
+
+// shortString draws what fits AMQP's short string, which need not be UTF-8.
+var shortString = rapid.OneOf(rapid.StringN(-1, -1, 255), rapid.Custom(func(t *rapid.T) string { return testawkward.Rapid(t).Name() }))
 
 // drawTable returns a random table, nested at most depth deep, as ParseTable would return it.
 func drawTable(t *rapid.T, depth int) Table {
@@ -24,7 +29,7 @@ func drawTable(t *rapid.T, depth int) Table {
 	}
 	table := make(Table, n)
 	for i := range table {
-		table[i] = Field{Name: rapid.StringN(-1, -1, 255).Draw(t, "name"), Value: drawValue(t, depth)}
+		table[i] = Field{Name: shortString.Draw(t, "name"), Value: drawValue(t, depth)}
 	}
 	return table
 }

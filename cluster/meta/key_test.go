@@ -7,15 +7,18 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // TestKeys checks that keys sort as tuples do, and that a prefix of parts is a prefix of bytes and
 // nothing else is.
 func TestKeys(t *testing.T) {
 	t.Parallel()
-	part := rapid.StringOfN(rapid.SampledFrom([]rune("\x00\x01aÿ")), 0, 4, -1)
-	tuple := rapid.SliceOfN(part, 1, 3)
+	escaped := rapid.StringOfN(rapid.SampledFrom([]rune("\x00\x01aÿ")), 0, 4, -1)
 	rapid.Check(t, func(t *rapid.T) {
+		part := rapid.OneOf(escaped, rapid.SampledFrom(testawkward.Rapid(t).Names(3)))
+		tuple := rapid.SliceOfN(part, 1, 3)
 		a, b := tuple.Draw(t, "a"), tuple.Draw(t, "b")
 		ka, kb := key(a...), key(b...)
 		if got, want := bytes.Compare(ka, kb), slices.Compare(a, b); got != want {

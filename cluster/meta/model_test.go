@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
+
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // model is the state machine over plain maps, written for obviousness: cascades run to a fixed
@@ -432,14 +434,13 @@ func listState(s *State) string {
 	return strings.Join(lines, "\n")
 }
 
-// genCommand draws commands over few names, so that they meet.
-func genCommand(t *rapid.T, lastQueue uint64) Command {
-	// A zero byte and a name that starts like another one test the keys.
+// genCommand draws commands over few names, so that they meet. All kinds of objects share them.
+func genCommand(t *rapid.T, names []string, lastQueue uint64) Command {
 	pick := func(label string, names ...string) string { return rapid.SampledFrom(names).Draw(t, label) }
-	vhost := func() string { return pick("vhost", "/", "/", "/", "v", "v\x00") }
-	user := func() string { return pick("user", "u", "guest") }
-	x := func() string { return pick("exchange", "a", "b", "c", "a\x00", "amq.topic") }
-	q := func() string { return pick("queue", "a", "q", "qq") }
+	vhost := func() string { return pick("vhost", "/", "/", "/", names[0], names[1]) }
+	user := func() string { return pick("user", names[:2]...) }
+	x := func() string { return pick("exchange", names[0], names[1], names[2], names[3], "amq.topic") }
+	q := func() string { return pick("queue", names[:3]...) }
 	owner := func() Owner {
 		return Owner{pick("node", "n1", "n2"), rapid.Uint64Range(1, 3).Draw(t, "incarnation")}
 	}
@@ -450,7 +451,7 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 		return Owner{}
 	}
 	binding := func() Binding {
-		b := Binding{VHost: vhost(), Source: x(), RoutingKey: pick("key", "", "k"), Destination: q()}
+		b := Binding{VHost: vhost(), Source: x(), RoutingKey: pick("key", "", names[0]), Destination: q()}
 		if rapid.Bool().Draw(t, "e2e") {
 			b.DestinationKind, b.Destination = ToExchange, x()
 		}
@@ -501,13 +502,13 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 	case 21:
 		return Unbind{binding()}
 	case 22:
-		return PutPolicy{Policy{VHost: vhost(), Name: pick("policy", "p", "r"), Operator: rapid.Bool().Draw(t, "operator")}}
+		return PutPolicy{Policy{VHost: vhost(), Name: pick("policy", names[:2]...), Operator: rapid.Bool().Draw(t, "operator")}}
 	case 23:
-		return DeletePolicy{vhost(), pick("policy", "p", "r"), rapid.Bool().Draw(t, "operator")}
+		return DeletePolicy{vhost(), pick("policy", names[:2]...), rapid.Bool().Draw(t, "operator")}
 	case 24:
-		return PutParameter{Parameter{VHost: pick("vhost", "", "/", "v"), Component: "c", Name: "n", Value: []byte(pick("value", "1", "2"))}}
+		return PutParameter{Parameter{VHost: pick("vhost", "", "/", names[0]), Component: names[0], Name: names[1], Value: []byte(pick("value", "1", "2"))}}
 	case 25:
-		return DeleteParameter{pick("vhost", "", "/", "v"), "c", "n"}
+		return DeleteParameter{pick("vhost", "", "/", names[0]), names[0], names[1]}
 	case 26, 27:
 		return StartNode{Node: node(), Run: rapid.Uint64Range(0, 4).Draw(t, "run")}
 	case 28:
@@ -533,7 +534,7 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 
 // TestAgainstModel applies random commands in random batches and compares results, state, indexes
 // and reported changes with the model; a second machine that gets the same log in other batches
-// must end with the same bytes, and so must one that is restored half-way.
+// must end with the same bytes, also if it is restored from snapshots in between.
 func TestAgainstModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -548,14 +549,15 @@ func TestAgainstModel(t *testing.T) {
 			f.state.Store(s)
 		}
 		var log []*raft.Log
-		restoreAt := rapid.IntRange(0, 8).Draw(t, "restore at")
+		awkward := testawkward.Rapid(t)
+		names, restart := awkward.Names(4, testawkward.NotEmpty), awkward.Restarts()
 		for i := range rapid.IntRange(1, 8).Draw(t, "batches") {
 			var batch []*raft.Log
 			var want []string
 			for range rapid.IntRange(1, 3).Draw(t, "entries") {
 				commands := make([]Command, rapid.IntRange(1, 12).Draw(t, "commands"))
 				for j := range commands {
-					commands[j] = genCommand(t, m.lastQueue)
+					commands[j] = genCommand(t, names, m.lastQueue)
 					if i+j+len(log) == 0 {
 						commands[j] = PutVHost{VHost{Name: "/"}}
 					}
@@ -588,7 +590,7 @@ func TestAgainstModel(t *testing.T) {
 			if got, want := strings.Join(slices.Sorted(maps.Values(known)), "\n"), m.list(); got != want {
 				t.Fatalf("changes led to:\n%s\nwant:\n%s", got, want)
 			}
-			if i == restoreAt {
+			if restart() {
 				if err := two.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, s)))); err != nil {
 					t.Fatal(err)
 				}

@@ -3,7 +3,6 @@ package meta
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -48,7 +48,7 @@ func wantEntries(t *testing.T, s *logStore, want []*raft.Log) {
 
 func TestTailAgainstModel(t *testing.T) {
 	t.Parallel()
-	s, r, want := openTailed(t, logPath(t.TempDir())), rand.New(rand.NewPCG(1, 2)), entries(1, 1, 10)
+	s, r, want := openTailed(t, logPath(t.TempDir())), testwait.Rand(t), entries(1, 1, 10)
 	noError(t, s.StoreLogs(want))
 	for range 120 {
 		wantEntries(t, s, want)
@@ -70,7 +70,8 @@ func TestTailAgainstModel(t *testing.T) {
 		case 4:
 			noError(t, s.rewrite(first-1))
 		default:
-			more := entries(last+1, last+1+r.Uint64N(3), []int{0, 100, 100, 4000, 25_000}[r.IntN(5)])
+			size := testawkward.New(r).SizeOr([]int{0, 100, 100, 4000, 25_000}[r.IntN(5)], sectorLen, maxTailWrite/2)
+			more := entries(last+1, last+1+r.Uint64N(3), size)
 			noError(t, s.StoreLogs(more))
 			want = append(want, more...)
 		}

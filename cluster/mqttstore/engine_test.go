@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +19,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // recorder is a log that commits at once, and can be recovered after any of its ops.
@@ -120,9 +121,13 @@ func want(t *testing.T, what string, got, want any) {
 
 func TestMatchAgreesWithModel(t *testing.T) {
 	t.Parallel()
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := testwait.Rand(t)
+	awkward := testawkward.New(rng)
+	// "a" is a prefix of "a!", which sorts before "a/".
+	literals := append(awkward.Names(3, testawkward.UTF8, testawkward.Without("/+#\x00")), "", "a", "a!", "$x")
+	restart := awkward.Restarts()
 	name := func(more ...string) string {
-		words, levels := append(more, "", "a", "ab", "a!", "$x", "é"), make([]string, 1+rng.IntN(4))
+		words, levels := append(more, literals...), make([]string, 1+rng.IntN(4))
 		for i := range levels {
 			levels[i] = words[rng.IntN(len(words))]
 		}
@@ -138,7 +143,7 @@ func TestMatchAgreesWithModel(t *testing.T) {
 			e.do(op{Kind: opRetain, Topic: topic, Record: record("x")})
 			model[topic] = true
 		}
-		if step%500 == 499 {
+		if step%500 == 499 || (step < 200 && restart()) { // a restart replays all steps
 			before := e.Stats()
 			e = lead(t, l, nil)
 			want(t, "stats of the next leader", e.Stats(), before)

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // drawn is a policy with its definition as a map.
@@ -42,13 +42,16 @@ func TestModel(t *testing.T) {
 		"classic_queues": {"classic"}, "quorum_queues": {"quorum"}, "streams": {"stream"},
 	}
 	rapid.Check(t, func(t *rapid.T) {
+		awkward := testawkward.Rapid(t)
+		policyNames, objects := awkward.Names(8, testawkward.NotEmpty, testawkward.UTF8), awkward.Names(3, testawkward.UTF8)
+		a, b := regexp.QuoteMeta(objects[0]), regexp.QuoteMeta(objects[1])
 		var policies []drawn
 		var stored []*meta.Policy
 		for i := range rapid.IntRange(0, 8).Draw(t, "policies") {
 			p := drawn{&meta.Policy{
-				VHost: "/", Name: fmt.Sprintf("p%d", 9-i), Operator: rapid.Bool().Draw(t, "operator"),
+				VHost: "/", Name: policyNames[i], Operator: rapid.Bool().Draw(t, "operator"),
 				Priority: rapid.Int32Range(-1, 1).Draw(t, "priority"),
-				Pattern:  rapid.SampledFrom([]string{"", "^a", "a", "b$", "^ab$", "^a.*", "a|c"}).Draw(t, "pattern"),
+				Pattern:  rapid.SampledFrom([]string{"", "^" + a, a, b + "$", "^" + a + "$", "^" + a + ".*", a + "|" + b}).Draw(t, "pattern"),
 				ApplyTo:  rapid.SampledFrom([]string{"all", "queues", "exchanges", "classic_queues", "quorum_queues", "streams"}).Draw(t, "apply-to"),
 			}, map[string]any{}}
 			for _, k := range rapid.SliceOfNDistinct(rapid.SampledFrom(names), 1, 4, rapid.ID).Draw(t, "keys") {
@@ -63,7 +66,7 @@ func TestModel(t *testing.T) {
 			}
 			policies, stored = append(policies, p), append(stored, p.Policy)
 		}
-		name := rapid.SampledFrom([]string{"a", "b", "ab", "ba", "c", ""}).Draw(t, "name")
+		name := rapid.SampledFrom(append(objects, objects[0]+objects[1], objects[1]+objects[0], "")).Draw(t, "name")
 		kind := rapid.SampledFrom([]string{"classic", "quorum", "stream", "exchange"}).Draw(t, "kind")
 
 		// best is the value of a key by the highest priority, then the first name, among one kind
@@ -125,6 +128,8 @@ func TestPattern(t *testing.T) {
 	piece := rapid.SampledFrom([]string{"^", "$", "a", "b", "ab", ".*", "a*", ".", "|", "(a)", "(?i)", "\\.", "[ab]", "a?", "(?m)", "\uFFFD", "x{0}"})
 	text := rapid.SampledFrom([]string{"a", "b", "A", "aa", "\n", ".", "\xff"})
 	rapid.Check(t, func(t *rapid.T) {
+		names := rapid.SampledFrom(testawkward.Rapid(t).Names(2, testawkward.UTF8))
+		piece, text := rapid.OneOf(piece, rapid.Map(names, regexp.QuoteMeta)), rapid.OneOf(text, names)
 		s := strings.Join(rapid.SliceOfN(piece, 0, 5).Draw(t, "pattern"), "")
 		re, err := regexp.Compile(s)
 		p, got := compilePattern(s)

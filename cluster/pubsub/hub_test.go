@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,13 +15,16 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestTrieAgreesWithMatch(t *testing.T) {
 	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 2))
+	random := testwait.Rand(t)
+	names := testawkward.New(random).Names(2, testawkward.UTF8, testawkward.Without("/+#\x00"))
 	path := func(words ...string) string {
+		words = append(words, names...)
 		levels := make([]string, 1+random.IntN(4))
 		for i := range levels {
 			levels[i] = words[random.IntN(len(words))]

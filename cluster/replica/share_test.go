@@ -2,12 +2,12 @@ package replica
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -36,9 +36,12 @@ func sharedEntry(allowed bool, ops []*block.Op) []byte {
 }
 
 func TestSharedBodiesReadBack(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	pool := [][]byte{{1}, make([]byte, minShared), make([]byte, minShared), make([]byte, minShared+1), bytes.Repeat([]byte{7, 8, 9}, minShared)}
+	r := testwait.Rand(t)
+	pool := [][]byte{{1}, make([]byte, minShared), make([]byte, minShared), bytes.Repeat([]byte{7, 8, 9}, minShared)}
 	pool[2][minShared/2] = 1 // the fingerprint does not see this
+	for _, size := range testawkward.Around(minShared) {
+		pool = append(pool, make([]byte, size))
+	}
 	for round := range 200 {
 		var ops []*block.Op
 		for i := range uint64(8) {

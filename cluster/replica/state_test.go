@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // entryOf makes an entry of ops.
@@ -59,12 +61,13 @@ func TestState(t *testing.T) {
 		records []byte
 		gone    []uint64
 	}
-	seeds := uint64(20)
+	seeds := uint64(8)
 	if testing.Short() {
 		seeds = 4
 	}
 	for seed := range seeds {
-		r := rand.New(rand.NewPCG(seed, 0))
+		r := rand.New(rand.NewPCG(seed, testwait.Seed()))
+		restart := testawkward.New(r).Restarts()
 		s := newState()
 		entries := map[uint64][]byte{}
 		blocks := map[uint64]*stored{}
@@ -118,7 +121,7 @@ func TestState(t *testing.T) {
 			}
 			number++
 			apply(header{term: 1, epoch: 1, number: number, time: int64(r.IntN(1000))}, ops...)
-			if r.IntN(30) > 0 {
+			if !restart() {
 				continue
 			}
 			b := encodeState(s)

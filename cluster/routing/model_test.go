@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -12,7 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // model is the state of one vhost in plain maps.
@@ -158,16 +157,9 @@ func names(queues []*Queue) []string {
 	return out
 }
 
-var (
-	drawExchange = rapid.SampledFrom([]string{"e1", "e2", "e3", "e4", "e5"})
-	drawQueue    = rapid.SampledFrom(strings.Fields("q1 q2 q3 q4 q5 q6 q7 q8 q9 q10 q11 q12 q13 q14 q15 q16 q17 q18 q19 q20"))
-	drawType     = rapid.SampledFrom([]string{"direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash"})
-	// drawAlternate draws names of alternate exchanges.
-	drawAlternate = rapid.SampledFrom([]string{"", "e1", "e2", "e3", "missing"})
-	drawKey       = rapid.SampledFrom([]string{"a", "b", "#", "*", "q1", "q2"})
-)
+var drawType = rapid.SampledFrom([]string{"direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash"})
 
-func drawBinding(t *rapid.T) meta.Binding {
+func drawBinding(t *rapid.T, drawExchange, drawQueue, drawKey *rapid.Generator[string]) meta.Binding {
 	b := meta.Binding{VHost: "/", Source: drawExchange.Draw(t, "source"), RoutingKey: drawKey.Draw(t, "key")}
 	if rapid.IntRange(0, 3).Draw(t, "kind") == 0 {
 		b.DestinationKind, b.Destination = meta.ToExchange, drawExchange.Draw(t, "destination")
@@ -185,6 +177,12 @@ func TestAgainstModel(t *testing.T) {
 			snapshot *Snapshot
 			model    model
 		}
+		// Queues, exchanges and keys share names. The model knows only keys of one word.
+		queues := testawkward.Rapid(t).Names(20, testawkward.NotEmpty, testawkward.Without("."))
+		exchanges := queues[:5]
+		drawQueue, drawExchange := rapid.SampledFrom(queues), rapid.SampledFrom(exchanges)
+		drawAlternate := rapid.SampledFrom([]string{"", exchanges[0], exchanges[1], exchanges[2], "missing"})
+		drawKey := rapid.SampledFrom([]string{queues[0], queues[1], "#", "*", queues[2], "no queue"})
 		b := NewBuilder()
 		b.PutVHost(&meta.VHost{Name: "/"})
 		cur := version{b.Commit(), model{map[string]*meta.Exchange{}, map[string]*meta.Queue{}, map[string]meta.Binding{}, map[string]string{}}}
@@ -231,19 +229,19 @@ func TestAgainstModel(t *testing.T) {
 				t.Fatalf("binding %v: %v", def, err)
 			}
 			if ok {
-				m.bindings[fmt.Sprint(def)] = def
+				m.bindings[fmt.Sprintf("%#v", def)] = def
 			}
 		}
 		if rapid.Bool().Draw(t, "furnished") {
-			for _, name := range []string{"e1", "e2", "e3", "e4", "e5"} {
+			for _, name := range exchanges {
 				putExchange(name)
 			}
-			for i := range 20 {
+			for _, name := range queues {
 				nextID++
-				putQueue(fmt.Sprint("q", i+1), nextID)
+				putQueue(name, nextID)
 			}
 			for range 30 {
-				putBinding(drawBinding(t))
+				putBinding(drawBinding(t, drawExchange, drawQueue, drawKey))
 			}
 		}
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
@@ -268,12 +266,12 @@ func TestAgainstModel(t *testing.T) {
 				delete(m.queues, name)
 				m.deleteEnds(func(b meta.Binding) bool { return b.DestinationKind == meta.ToQueue && b.Destination == name })
 			case 5:
-				def := drawBinding(t)
+				def := drawBinding(t, drawExchange, drawQueue, drawKey)
 				if keys := slices.Sorted(maps.Keys(m.bindings)); len(keys) > 0 {
 					def = m.bindings[rapid.SampledFrom(keys).Draw(t, "binding")]
 				}
 				b.DeleteBinding(def)
-				delete(m.bindings, fmt.Sprint(def))
+				delete(m.bindings, fmt.Sprintf("%#v", def))
 			case 6:
 				next := version{b.Commit(), m.clone()}
 				history, cur = append(history, cur), next
@@ -288,7 +286,7 @@ func TestAgainstModel(t *testing.T) {
 					m.policies[name] = alt
 				}
 			default:
-				putBinding(drawBinding(t))
+				putBinding(drawBinding(t, drawExchange, drawQueue, drawKey))
 			}
 		}
 		history = append(history, version{b.Commit(), m})
@@ -299,7 +297,7 @@ func TestAgainstModel(t *testing.T) {
 		}
 		for i, ver := range history {
 			v := ver.snapshot.VHost("/")
-			for _, name := range []string{"", "e1", "e2", "e3", "e4", "e5"} {
+			for _, name := range append([]string{""}, exchanges...) {
 				x := v.Exchange(name)
 				if (x != nil) != (name == "" || ver.model.exchanges[name] != nil) {
 					t.Fatalf("version %d: exchange %q: %v", i, name, x)
@@ -336,7 +334,7 @@ func TestAgainstModel(t *testing.T) {
 				}
 			}
 		}
-		for _, v := range []string{"e1", "e2", "e3", "e4", "e5"} {
+		for _, v := range exchanges {
 			b.DeleteExchange("/", v)
 		}
 		b.Commit().VHost("/").queues.Each(func(_ string, q *Queue) bool {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestFilterLeavesTheOtherMessages(t *testing.T) {
@@ -44,9 +46,10 @@ func numberOf(r *block.Record) int {
 // and removes exactly those that the queue confirms.
 func TestModel(t *testing.T) {
 	inWorld(t, func(w *world) {
-		r, total := rand.New(rand.NewPCG(1, 1)), 0
-		for round := range 12 {
-			n := w.declare("v/1", fmt.Sprint("q/", round))
+		r, total := testwait.Rand(t), 0
+		names := testawkward.New(r).Names(12, testawkward.NotEmpty)
+		for round, name := range names {
+			n := w.declare(names[round%2], name)
 			var model []keptMessage
 			for range 6 {
 				for range 1 + r.IntN(8) {

@@ -2,6 +2,7 @@ package amqp091
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -18,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 )
 
@@ -72,6 +74,8 @@ func TestOutboxStream(t *testing.T) {
 				want = append(want, b...)
 			default:
 				size := rapid.SampledFrom([]int{20, 5000, transport.ShareBody - 1, transport.ShareBody, 40_000, 300_000}).Draw(t, "body size")
+				exact := testawkward.Rapid(t).SizeOr(0, transport.ShareBody, min(int(frameMax), 131_072)-wire.FrameOverhead)
+				size = cmp.Or(exact, size)
 				var b block.Block
 				n := 1
 				if size < block.LargeBody {
@@ -81,7 +85,7 @@ func TestOutboxStream(t *testing.T) {
 				for j := range n {
 					r := block.Record{Exchange: text("exchange", 255), RoutingKey: text("key", 255), Body: text("body", size),
 						Properties: append([]byte{0x80, 0}, append([]byte{byte(j)}, bytes.Repeat([]byte{'p'}, j)...)...)}
-					if size >= block.LargeBody {
+					if size >= block.LargeBody || exact > 0 {
 						r.Body = bytes.Repeat([]byte{'L'}, size)
 					}
 					b.Append(&r)

@@ -1,18 +1,21 @@
 package mqtt
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestSearchOfSubscriptions(t *testing.T) {
 	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 2))
+	random := testwait.Rand(t)
+	names := testawkward.New(random).Names(2, testawkward.UTF8, testawkward.Without("/+#\x00"))
 	path := func(words ...string) string {
+		words = append(words, names...)
 		levels := make([]string, 1+random.IntN(4))
 		for i := range levels {
 			levels[i] = words[random.IntN(len(words))]
@@ -21,10 +24,10 @@ func TestSearchOfSubscriptions(t *testing.T) {
 	}
 	var all subscriptions
 	for range 2000 {
-		if text := path("a", "ab", "a.", "", "$", "+", "#"); wiremqtt.ValidFilter(text) {
+		if text := path("a", "a.", "", "$", "+", "#"); wiremqtt.ValidFilter(text) {
 			all.put(&subscription{text: text})
 		}
-		topic := path("a", "ab", "a.", "", "$", "c")
+		topic := path("a", "a.", "", "$", "c")
 		var got, want []string
 		all.match([]byte(topic), 0, 0, func(s *subscription) { got = append(got, s.text) })
 		for _, s := range all {

@@ -1,23 +1,24 @@
 package sorted
 
 import (
-	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testawkward"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestTreesKeepTheirContent(t *testing.T) {
 	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 2))
+	random, names := testwait.Rand(t), testawkward.All()
 	trees, models := []Tree[int]{{}}, []map[string]int{{}}
 	for i := range 60 {
 		from := max(i-random.IntN(2), 0)
 		txn, model := trees[from].Txn(), maps.Clone(models[from])
 		for range 100 {
-			if k := fmt.Sprint(random.IntN(1000)); random.IntN(60) < i {
+			if k := names[random.IntN(len(names))] + names[random.IntN(10)]; random.IntN(60) < i {
 				txn.Delete([]byte(k))
 				delete(model, k)
 			} else {
@@ -28,7 +29,7 @@ func TestTreesKeepTheirContent(t *testing.T) {
 		trees, models = append(trees, txn.Tree), append(models, model)
 	}
 	for i, model := range models {
-		for _, prefix := range []string{"", "4", "77"} {
+		for _, prefix := range append(testawkward.New(random).Names(2), "", "a") {
 			var want []int
 			for _, k := range slices.Sorted(maps.Keys(model)) {
 				if strings.HasPrefix(k, prefix) {

@@ -22,6 +22,7 @@ import (
 
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -92,6 +93,9 @@ func (m *model) next(r *rand.Rand) step {
 		// Some batches fill several files. In an empty log, no older entry protects those.
 		if r.IntN(60) == 0 || (len(m.entries) == 0 && r.IntN(2) == 0) {
 			count, least = 7, 3000
+		}
+		if r.IntN(60) == 0 { // about as large as the cache
+			count, least = 1, testawkward.New(r).Size(1<<10)
 		}
 		for i := range count {
 			data := make([]byte, least+r.IntN(10)*r.IntN(60))
@@ -189,7 +193,8 @@ func (m *model) compare(l *journal.Log) error {
 // TestModel does random things to several logs, with restarts, and compares them with a model.
 func TestModel(t *testing.T) {
 	for seed := range uint64(10) {
-		r := rand.New(rand.NewPCG(seed, 0))
+		r := rand.New(rand.NewPCG(seed, testwait.Seed()))
+		restart := testawkward.New(r).Restarts()
 		d := disktest.New()
 		j := openFor(t, seed, d)
 		models := []model{{first: 1}, {first: 1}, {first: 1}}
@@ -200,10 +205,11 @@ func TestModel(t *testing.T) {
 				t.Fatalf("seed %d, step %d, %s: %v", seed, i, s.name, err)
 			}
 			models[g] = s.apply(models[g], s.size)
-			if r.IntN(50) > 0 {
+			restarts := i < 100 && restart() // later ones have much to read
+			if !restarts && r.IntN(50) > 0 {
 				continue
 			}
-			if r.IntN(2) == 0 {
+			if restarts || r.IntN(2) == 0 {
 				must(t, j.Close())
 				j = openFor(t, seed, d)
 			}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +22,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -210,19 +212,19 @@ func (m *mirror) differences(export map[string]string) (list []string) {
 }
 
 // changeAtRandom asks for one change. Many fail, because their objects are missing or their node is down.
-func changeAtRandom(ctx context.Context, r *rand.Rand, c *testcluster.Cluster) (err error) {
+func changeAtRandom(ctx context.Context, r *rand.Rand, c *testcluster.Cluster, names []string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	node := c.Nodes[r.IntN(len(c.Nodes))]
-	a := node.Admin()
-	vhost, queue, exchange := []string{"/", "/", "other"}[r.IntN(3)], fmt.Sprint("q", r.IntN(12)), fmt.Sprint("x", r.IntN(3))
+	a, other := node.Admin(), names[0]
+	vhost, queue, exchange := []string{"/", "/", other}[r.IntN(3)], names[r.IntN(len(names))], names[r.IntN(3)]
 	kind := []string{"classic", "quorum"}[r.IntN(2)]
-	binding := &adminv1.Binding{Vhost: vhost, Source: exchange, Destination: queue, RoutingKey: fmt.Sprint("k", r.IntN(3))}
+	binding := &adminv1.Binding{Vhost: vhost, Source: exchange, Destination: queue, RoutingKey: names[r.IntN(3)]}
 	switch r.IntN(20) {
 	case 0, 1:
-		_, err = a.PutVHost(ctx, &adminv1.PutVHostRequest{Vhost: &adminv1.VHost{Name: "other", Description: fmt.Sprint("d", r.IntN(9))}})
+		_, err = a.PutVHost(ctx, &adminv1.PutVHostRequest{Vhost: &adminv1.VHost{Name: other, Description: fmt.Sprint("d", r.IntN(9))}})
 	case 2:
-		_, err = a.DeleteVHost(ctx, &adminv1.DeleteVHostRequest{Name: "other"})
+		_, err = a.DeleteVHost(ctx, &adminv1.DeleteVHostRequest{Name: other})
 	case 3, 4:
 		_, err = a.DeclareExchange(ctx, &adminv1.DeclareExchangeRequest{Exchange: &adminv1.Exchange{Vhost: vhost, Name: exchange, Type: "topic", Durable: true}})
 	case 5:
@@ -238,7 +240,7 @@ func changeAtRandom(ctx context.Context, r *rand.Rand, c *testcluster.Cluster) (
 	case 14:
 		_, err = a.DeleteBinding(ctx, &adminv1.DeleteBindingRequest{Binding: binding})
 	case 15:
-		_, err = a.PutPolicy(ctx, &adminv1.PutPolicyRequest{Policy: &adminv1.Policy{Vhost: vhost, Name: exchange, Pattern: queue,
+		_, err = a.PutPolicy(ctx, &adminv1.PutPolicyRequest{Policy: &adminv1.Policy{Vhost: vhost, Name: exchange, Pattern: regexp.QuoteMeta(queue),
 			Priority: r.Int32N(9), Definition: `{"undo": "1h"}`}})
 	case 16:
 		_, err = a.DeletePolicy(ctx, &adminv1.DeletePolicyRequest{Vhost: vhost, Name: exchange})
@@ -284,6 +286,8 @@ func mirrorThroughFaults(t *testing.T, c *testcluster.Cluster, r *rand.Rand, los
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
+	// The mirror joins names with spaces, and the second vhost must not be the first.
+	names := testawkward.New(r).Names(12, testawkward.NotEmpty, testawkward.UTF8, testawkward.NoControls, testawkward.Without(" "), func(name string) bool { return name != "/" })
 	var mirrors []*mirror
 	for round := range 8 {
 		m := &mirror{nodes: c.Nodes, rand: rand.New(rand.NewPCG(r.Uint64(), 0))}
@@ -291,7 +295,7 @@ func mirrorThroughFaults(t *testing.T, c *testcluster.Cluster, r *rand.Rand, los
 		running.Go(func() { m.run(ctx) })
 		victim := c.Nodes[r.IntN(3)]
 		for step := range 40 {
-			if err := changeAtRandom(ctx, r, c); status.Code(err) == codes.InvalidArgument {
+			if err := changeAtRandom(ctx, r, c, names); status.Code(err) == codes.InvalidArgument {
 				t.Log(err)
 			}
 			tasks.Sleep(ctx, 100*time.Millisecond)

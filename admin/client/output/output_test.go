@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"pgregory.net/rapid"
 
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // item has a value of each kind.
@@ -142,8 +142,9 @@ func TestManyRows(t *testing.T) {
 // terminals see no control characters.
 func TestAnyText(t *testing.T) {
 	t.Parallel()
+	names := rapid.Custom(func(r *rapid.T) string { return testawkward.Rapid(r).Name(testawkward.UTF8) })
 	rapid.Check(t, func(r *rapid.T) {
-		i := item{name: rapid.String().Draw(r, "name"), count: rapid.Uint64().Draw(r, "count"), raw: "{}"}
+		i := item{name: rapid.OneOf(names, rapid.String()).Draw(r, "name"), count: rapid.Uint64().Draw(r, "count"), raw: "{}"}
 		var asJSON, asYAML []map[string]any
 		if err := json.Unmarshal([]byte(render(t, JSON, true, []string{"name"}, []item{i, i})), &asJSON); err != nil || asJSON[1]["name"] != i.name {
 			r.Fatalf("JSON: %v, %v", asJSON, err)

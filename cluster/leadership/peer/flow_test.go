@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -235,7 +236,7 @@ func TestInterleaver(t *testing.T) {
 		}
 		for i := range rapid.IntRange(1, 60).Draw(t, "items") {
 			key := rapid.Uint64Range(0, 3).Draw(t, "key")
-			size := rapid.SampledFrom([]int{0, 1, chunkBytes, chunkBytes + 1, 3*chunkBytes + 7}).Draw(t, "size")
+			size := rapid.SampledFrom(slices.Concat([]int{0, 1}, testawkward.Around(chunkBytes), []int{3*chunkBytes + 7})).Draw(t, "size")
 			o := &peerv1.Operation{Publish: &peerv1.Publish{Id: uint64(i), Queue: key, Tail: body[:size]}}
 			want[key] = append(want[key], i<<32+size)
 			out := s.add(nil, key, o, size)

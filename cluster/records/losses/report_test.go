@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -50,12 +51,13 @@ func TestJoiningChangesNoSumAndNoStep(t *testing.T) {
 		return append(lines, fmt.Sprint(steps))
 	}
 	for range 200 {
+		queues := testawkward.New(rng).Names(2, testawkward.NotEmpty, testawkward.UTF8) // entries are JSON
 		var r Report
 		var single []*Entry
 		at := midnight
 		for id := range uint64(40) {
 			at = at.Add(time.Duration(31+rng.IntN(1<<rng.IntN(11))) * time.Second)
-			e := Entry{ID: id, Source: sourceAt("/", fmt.Sprint(rng.IntN(2))), Messages: 1 + rng.Uint64N(9), First: at.Add(-30 * time.Second), Last: at}
+			e := Entry{ID: id, Source: sourceAt("/", queues[rng.IntN(2)]), Messages: 1 + rng.Uint64N(9), First: at.Add(-30 * time.Second), Last: at}
 			switch rng.IntN(30) {
 			case 0:
 				e.Status = Restored

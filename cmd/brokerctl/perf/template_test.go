@@ -5,16 +5,18 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 	"pgregory.net/rapid"
 )
 
 func TestTemplateRoundTrip(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		size := rapid.OneOf(rapid.IntRange(0, 40), rapid.IntRange(0, 20000)).Draw(t, "size")
+		const frameBody = wire.FrameMinSize - wire.FrameOverhead
+		awkward := testawkward.Rapid(t)
+		size := awkward.SizeOr(rapid.OneOf(rapid.IntRange(0, 40), rapid.IntRange(0, 20000)).Draw(t, "size"), frameBody)
 		channel := rapid.Uint16Range(1, 65535).Draw(t, "channel")
-		exchange := rapid.StringN(0, 20, 100).Draw(t, "exchange")
-		key := rapid.StringN(0, 20, 100).Draw(t, "routing key")
+		exchange, key := awkward.Name(), awkward.Name()
 		mandatory := rapid.Bool().Draw(t, "mandatory")
 		sent := rapid.Int64Range(0, 1<<62).Draw(t, "sent")
 		id := newMessageID(rapid.Uint8().Draw(t, "run"), rapid.Uint16().Draw(t, "producer"),

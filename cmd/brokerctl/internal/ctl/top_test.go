@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // TestTopFits shows that a screen of any size is never overfull, whatever there is to show.
@@ -22,8 +23,8 @@ func TestTopFits(t *testing.T) {
 				PublishRate: rapid.Float64Range(0, 1e13).Draw(t, "rate"), MessagesReady: rapid.Uint64().Draw(t, "ready"),
 				MemoryUsedBytes: rapid.Uint64().Draw(t, "memory"), Alarm: rapid.SampledFrom([]string{"", "disk"}).Draw(t, "alarm")})
 		}
-		for range rapid.IntRange(0, 60).Draw(t, "queues") {
-			m.queues = append(m.queues, &adminv1.Queue{Name: rapid.String().Draw(t, "queue"), Vhost: rapid.SampledFrom([]string{"/", "v"}).Draw(t, "vhost"),
+		for _, name := range testawkward.Rapid(t).Names(rapid.IntRange(0, 60).Draw(t, "queues"), testawkward.UTF8) {
+			m.queues = append(m.queues, &adminv1.Queue{Name: name, Vhost: rapid.SampledFrom([]string{"/", "v"}).Draw(t, "vhost"),
 				MessagesReady: rapid.Uint64Range(0, 1e15).Draw(t, "messages"), Leader: "node1"})
 		}
 		s := topScreen{moment: m, sort: rapid.IntRange(0, len(topSorts)-1).Draw(t, "sort")}
