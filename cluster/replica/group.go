@@ -408,6 +408,8 @@ func (g *Group) Close() error {
 		old := g.leaderLog
 		g.mu.Unlock()
 		g.swapLeaderLog(old, nil)
+		damaged := g.member.damagedEntry.Load()
+		refetch := damaged > 0 && g.copyElsewhere()
 		var err error
 		if g.raft.State() != raft.Leader {
 			// Abort any incoming snapshot transfer. Raft would wait for it and then discard it.
@@ -423,6 +425,9 @@ func (g *Group) Close() error {
 		g.member.lag.Close() // the log may be opened again; the journal reports a failure
 		if g.opts.Streams {
 			g.member.streams.answering.Wait()
+		}
+		if refetch {
+			g.closed = errors.Join(g.closed, g.dropEntriesFrom(damaged))
 		}
 	})
 	return g.closed

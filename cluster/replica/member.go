@@ -28,8 +28,10 @@ type member struct {
 	halted  sharedError // wraps ErrHalted, or the error of a read or write
 	// damaged, once set, is called when a block or entry is damaged.
 	damaged atomic.Pointer[func(error)]
-	reads   readWatch
-	reopen  func() // calls Options.OnReopen, once
+	// damagedEntry is the first entry that could not be applied because of damage, or 0.
+	damagedEntry atomic.Uint64
+	reads        readWatch
+	reopen       func() // calls Options.OnReopen, once
 
 	log     *journal.Log // the entries that are synced
 	lag     *raftlag.Log // all entries

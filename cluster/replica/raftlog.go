@@ -31,7 +31,7 @@ func (l *raftLog) GetLog(index uint64, to *raft.Log) error {
 		*to, err = *end, nil
 	}
 	if errors.Is(err, journal.ErrDamaged) {
-		l.snapshots.member.report(err)
+		return l.damaged(index, to, err)
 	}
 	if diskread.Failed(err) {
 		return l.unreadable(index, to, err)
@@ -39,18 +39,36 @@ func (l *raftLog) GetLog(index uint64, to *raft.Log) error {
 	return err
 }
 
-// unreadable returns the result of GetLog after a read error. A member that cannot apply an entry
-// starts anew. If it waited instead, it could stay a leader that commits nothing.
+// damaged returns the result of GetLog for a damaged entry.
+func (l *raftLog) damaged(index uint64, to *raft.Log, err error) error {
+	m := l.snapshots.member
+	m.report(err)
+	if !raftread.Applying() {
+		return err
+	}
+	m.damagedEntry.CompareAndSwap(0, index)
+	l.startAnew(index, to, err)
+	return nil
+}
+
+// unreadable returns the result of GetLog after a read error.
 func (l *raftLog) unreadable(index uint64, to *raft.Log, err error) error {
 	m := l.snapshots.member
 	if !raftread.Applying() {
 		m.reads.note(err, func() error { return m.log.GetLog(index, new(raft.Log)) }, nil)
 		return err
 	}
-	m.halted.set(err)
+	l.startAnew(index, to, err)
+	return nil
+}
+
+// startAnew halts a member that cannot apply an entry, and has it reopened. If it waited instead, it
+// could stay a leader that commits nothing.
+func (l *raftLog) startAnew(index uint64, to *raft.Log, why error) {
+	m := l.snapshots.member
+	m.halted.set(why)
 	m.reopen()
 	*to = raft.Log{Index: index, Type: raft.LogNoop}
-	return nil
 }
 
 // StoreLogs implements raft.LogStore.

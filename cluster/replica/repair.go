@@ -118,6 +118,19 @@ func (g *Group) clear() error {
 	return removeSnapshots(g.opts.Snapshots, g.opts.ID)
 }
 
+// dropEntriesFrom makes a closed member one that has lost the end of its log, as the next start of
+// the node would. The leader then sends those entries again.
+func (g *Group) dropEntriesFrom(index uint64) error {
+	if err := raftfence.Raise(g.log, raftfence.Lost); err != nil {
+		return err
+	}
+	if first, _ := g.log.FirstIndex(); index <= first {
+		return g.log.Clear() // DeleteRange would take it for a compaction
+	}
+	last, _ := g.log.LastIndex()
+	return g.log.DeleteRange(index, last)
+}
+
 // Discard deletes the copy of a closed member, which gets a new one from the leader when it is
 // opened again. Until then it votes as if it still had its log.
 func (g *Group) Discard() error {

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -274,4 +275,48 @@ func TestTransferBeforeReplay(t *testing.T) {
 		w.leader(late)
 		w.holds(late, kept)
 	})
+}
+
+// A follower has acknowledged an entry, and finds it damaged when it comes to apply it.
+func TestEntryDamagedBeforeItIsApplied(t *testing.T) {
+	t.Parallel()
+	for _, othersAnswer := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 24, 1<<20, nil)
+			op := put(0, 3, 1000)
+			w.do(op)
+			bad := w.nodes[2]
+			w.holds(bad, op)
+			w.stop(bad)
+			synctest.Wait()
+			w.start(bad) // it applies nothing before it hears from a leader
+			bad.disk.Edit("journal/00000001.journal", func(b []byte) { b[bytes.Index(b, op.Records)] ^= 1 })
+			testwait.Within(t, patience, "the member to ask for a new start", bad.unsynced.Load)
+			if err := bad.group.Fault(); !errors.Is(err, journal.ErrDamaged) {
+				t.Errorf("the fault is %v", err)
+			}
+			if !othersAnswer {
+				w.isolate(bad)
+			}
+			before, _ := bad.group.log.LastIndex()
+			must(t, bad.group.Close())
+			if after, _ := bad.group.log.LastIndex(); (after < before) != othersAnswer {
+				t.Errorf("other members answer: %t; the log's end has gone from %d to %d", othersAnswer, before, after)
+			}
+			if !othersAnswer {
+				return
+			}
+			options := bad.group.opts // the journal stays open, as in a node
+			_, bad.trans = raft.NewInmemTransport(raft.ServerAddress(bad.id))
+			options.Transport = bad.trans
+			var err error
+			bad.group, err = Open(options)
+			must(t, err)
+			if !bad.group.fence.Raised() {
+				t.Error("the member votes without entries that it has acknowledged")
+			}
+			w.connect(bad)
+			w.holds(bad, op)
+		})
+	}
 }
