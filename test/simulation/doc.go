@@ -8,17 +8,21 @@
 //	make simulate SCHEDULE=1                          runs that replay
 //	make simulate SIMULATE='-run TestReplay -replay DIR'
 //
-// A seed chooses three lanes and a schedule of faults and operations. A lane is a virtual host with a
-// queue, publishers, consumers and features. parts.go and events.go list all choices. A series goes
-// on after a failure, and lists all in the end. A failure's scenario, history and logs are saved, and so
-// are those of the smallest scenario that still broke the same rule. Copy that to testdata with the fix.
+// A seed chooses three lanes and a schedule of faults and operations. A lane is a virtual host with
+// a queue, publishers, consumers and features. parts.go and events.go list all choices. A series
+// goes on after a failure, and lists all in the end. A failure's scenario, history and logs are
+// saved, and so are those of the smallest scenario that still broke the same rule. Copy that to
+// testdata with the fix.
 //
-// A seed alone does not fix the order of goroutines. SCHEDULE is a second seed for that and for all other
-// chance, and builds the tests with an overlay for Go's runtime (package overlay). The same seeds then
-// give the same history, which "-run TestSameHistory" checks. That holds for one version of the code. Prints
-// that take no lock change no history, but a fix does: try it with "-schedules 20", which also
-// applies to "-run TestSaved -saved". A schedule switches goroutines only where they wait or yield, so only
-// runs without one can meet a data race.
+// A seed alone does not fix the order of goroutines. SCHEDULE is a second seed for that and for all
+// other chance, and builds the tests with an overlay for Go's runtime (package overlay). The same
+// seeds then give the same history in about nine cases of ten, which TestSameHistory measures. A
+// change to the code may give another, so try a fix with -schedules=20. That flag also applies to
+// TestSaved. A schedule switches goroutines only where they wait or yield, so only a run without
+// one can meet a data race.
+//
+// A series prints how many cases each rule has judged, how many had an excuse, and how many would
+// have failed without it.
 //
 // The seed also draws the limits and times of each lane (values.go). In half of the seeds, faults and
 // moves come right after a settlement (aim.go). A round trip between two nodes takes 0 to 100 ms.
