@@ -18,6 +18,7 @@ func TestSmallEntriesStayWithinTheCache(t *testing.T) {
 	heap := func() int64 {
 		var s runtime.MemStats
 		runtime.GC()
+		runtime.GC() // the pool of write buffers keeps them through one collection
 		runtime.ReadMemStats(&s)
 		return int64(s.HeapAlloc)
 	}
