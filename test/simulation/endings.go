@@ -48,7 +48,7 @@ func (p *pair) checkHalts() {
 			halts[last].To = min(halts[last].To, at)
 		}
 		if m[2] == "yielding" {
-			halts = append(halts, contract.Span{From: at - 5*time.Millisecond - 6*p.step(), To: at + switchTime})
+			halts = append(halts, contract.Span{From: at - 5*time.Millisecond - 6*p.step(), To: at + p.switchTime()})
 		}
 	}
 	var crashed bool // the node that stores the role may end before it logs it

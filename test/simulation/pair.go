@@ -291,8 +291,8 @@ func (p *pair) awaitCopy(after time.Duration) error {
 	})
 }
 
-// switchTime is the timeout of a switchover.
-const switchTime = 10 * time.Second
+// switchTime is the timeout of a switchover. One takes up to some 200 round trips within a site.
+func (s scenario) switchTime() time.Duration { return max(10*time.Second, 700*s.linkDelay()) }
 
 func (p *pair) switchOver(e event, from, to *site) error {
 	if err := p.awaitCopy(0); err != nil {
@@ -302,7 +302,7 @@ func (p *pair) switchOver(e event, from, to *site) error {
 	i.Name = string(e.Part)
 	return p.Record(i, func() error {
 		return p.insist(e, to, func(n *testcluster.Node) error {
-			_, err := standbyAPI(n).SwitchOver(p.call(), &adminv1.SwitchOverRequest{Timeout: durationpb.New(switchTime)})
+			_, err := standbyAPI(n).SwitchOver(p.call(), &adminv1.SwitchOverRequest{Timeout: durationpb.New(p.switchTime())})
 			if err == nil {
 				p.judgeFormerPrimary(p.pairings(from))
 				p.direct(to)
