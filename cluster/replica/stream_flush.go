@@ -291,7 +291,7 @@ func (s *streamStore) retention() int64 {
 	}
 	s.m.mu.RUnlock()
 	worthwhile := s.g.log.Bytes() >= o.KeepLog/256 || s.g.log.Span() > 0
-	if appended != s.idle.appended {
+	if appended != s.idle.appended || s.idle.since.IsZero() {
 		s.idle = idleLog{appended, time.Now()}
 	} else if worthwhile && time.Since(s.idle.since) >= idleTimeouts*o.Timeout {
 		s.idle.since = time.Now()
