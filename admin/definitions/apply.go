@@ -93,6 +93,9 @@ func Execute(ctx context.Context, b *cluster.Broker, planner Planner, o ApplyOpt
 	for attempt, backoff := 1, new(tasks.Backoff); ; attempt++ {
 		a, err := e.attempt(ctx)
 		if err == nil {
+			if e.begun != nil && e.begun != a.report {
+				a.report.addEarlier(e.begun.Plan, o.Prune)
+			}
 			return a.report, nil
 		}
 		if attempt == maxAttempts || !e.mayRepeat(err) || !backoff.Wait(ctx) {
@@ -107,7 +110,7 @@ type execution struct {
 	o       ApplyOptions
 	planner Planner
 
-	partial bool         // some steps have been taken
+	begun   *Report      // of the first attempt that failed after some of its steps; nil if none has
 	inDoubt *application // the last attempt, while its commit may have succeeded
 }
 
@@ -132,7 +135,9 @@ func (e *execution) attempt(ctx context.Context) (*application, error) {
 		return a, err
 	}
 	partial, err := a.commit(ctx)
-	e.partial = e.partial || (partial && err != nil)
+	if partial && err != nil && e.begun == nil {
+		e.begun = a.report
+	}
 	if errors.Is(err, cluster.ErrInDoubt) {
 		e.inDoubt = a
 	}
@@ -154,7 +159,7 @@ func (e *execution) stage(ctx context.Context) (*application, error) {
 }
 
 func (e *execution) mayRepeat(err error) bool {
-	if e.partial && e.o.Fingerprint != "" {
+	if e.begun != nil && e.o.Fingerprint != "" {
 		return false // the rest is another plan
 	}
 	// A node that is still applying a large change cannot catch up at once.
@@ -171,7 +176,7 @@ func (e *execution) explain(err error) error {
 		err = fmt.Errorf("the prune would delete what is in use: %w. Empty it first, or force the prune", err)
 	}
 	switch {
-	case e.partial || (e.inDoubt != nil && e.inDoubt.report.Stepwise != ""):
+	case e.begun != nil || (e.inDoubt != nil && e.inDoubt.report.Stepwise != ""):
 		return &UnfinishedError{err, "some steps may have been taken; they stay, and applying again does the rest"}
 	case e.inDoubt != nil:
 		return &UnfinishedError{err, "the change was made either whole or not at all; applying again settles that"}
