@@ -3,6 +3,7 @@ package metrics
 import (
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,14 +27,15 @@ func TestSlowScrapesLeaveRoom(t *testing.T) {
 				return w.Code
 			}
 			for from, want := range map[string]int{"192.0.2.1:2": 503, "192.0.2.2:1": 200} {
+				var slow sync.WaitGroup
 				for range maxScrapes {
-					go status("192.0.2.1:1")
+					slow.Go(func() { status("192.0.2.1:1") })
 					synctest.Wait()
 				}
 				if got := status(from); got != want {
 					t.Errorf("%s got %d, want %d", from, got, want)
 				}
-				time.Sleep(time.Hour)
+				slow.Wait()
 			}
 		}
 	})
