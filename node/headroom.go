@@ -55,7 +55,7 @@ type lender struct {
 	h         headroom
 	lastCycle uint64
 	lastLimit int64
-	exhausted bool // a collection has not made room
+	retryAt   int64 // use of the pool from which a collection is worth forcing again
 }
 
 // lend renews the loan. mu is held.
@@ -70,14 +70,16 @@ func (l *lender) lend() {
 	n.memory.Lend(left)
 }
 
-// measure is a share.Lender that forces a collection, until that has once been of no use.
+// measure is a share.Lender that forces a collection. After one that was of no use, the pool has to
+// grow first. It may well do so: a file that does not fit at once can fit step by step.
 func (l *lender) measure(fits func() bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.exhausted && !fits() {
+	if pool := &l.n.memory.Objects; pool.Used() >= l.retryAt && !fits() {
 		runtime.GC()
-		l.lend()
-		l.exhausted = !fits()
+		if l.lend(); !fits() {
+			l.retryAt = pool.Used() + pool.Size()/8
+		}
 	}
 	return fits()
 }
