@@ -8,8 +8,8 @@ import (
 )
 
 // An entry costs every member a write, a sync and several wake-ups, however small it is. So operations
-// share an entry if waiting for it takes less than they would wait at the disks anyway, or only a
-// small part of a commit. They never wait for the round trip of an earlier entry.
+// share an entry if waiting for it takes less than they would wait for disks and processors anyway, or
+// only a small part of a commit. They do not wait for the round trip of an earlier entry.
 
 const (
 	// maxDepth is the number of entries over which the time of one commit is spread at most. An
@@ -34,6 +34,7 @@ type flight struct {
 	bytes   int
 	last    time.Time     // of the newest proposal
 	commit  time.Duration // moving average of the time from a proposal to its commit
+	least   time.Duration // that time without queueing: it falls at once, and rises slowly
 }
 
 // flightLimit returns the bound on the bytes in flight for a node's memory, which may be nil.
@@ -59,7 +60,11 @@ func (f *flight) remove(bytes int, took time.Duration) {
 	defer f.mu.Unlock()
 	f.entries--
 	f.bytes -= bytes
+	if f.least == 0 {
+		f.commit, f.least = took, took
+	}
 	f.commit += (took - f.commit) / 4
+	f.least = min(took, f.least+(took-f.least)/16)
 }
 
 // full reports whether the next entry has to wait for a commit.
@@ -78,6 +83,7 @@ func (f *flight) wait(now time.Time, syncTime time.Duration) time.Duration {
 	if f.entries == 0 {
 		return 0
 	}
-	gap := max(minGap, f.commit/maxDepth, min(syncTime, f.commit/2))
+	queueing := f.commit - f.least
+	gap := max(minGap, f.commit/maxDepth, min(syncTime, f.least/2)+queueing)
 	return gap - now.Sub(f.last)
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,18 +62,33 @@ func TestProposeByWhatIsInFlight(t *testing.T) {
 func TestGapFollowsRoundTripAndSync(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
-		name               string
-		commit, sync, want time.Duration
+		name                      string
+		least, commit, sync, want time.Duration
 	}{
-		{"quick network and disks", ms / 4, ms / 10, minGap},
-		{"slow disks", 25 * ms, 10 * ms, 10 * ms},
-		{"a slow disk at the leader", 4 * ms, 500 * ms, 2 * ms},
-		{"distant followers", 320 * ms, ms, 10 * ms},
+		{"quick network and disks", ms / 4, ms / 4, ms / 10, minGap},
+		{"slow disks", 25 * ms, 25 * ms, 10 * ms, 10 * ms},
+		{"a slow disk at the leader", 4 * ms, 4 * ms, 500 * ms, 2 * ms},
+		{"distant followers", 320 * ms, 320 * ms, ms, 10 * ms},
+		{"busy nodes", 3 * ms, 5 * ms, ms, 3 * ms},
 	} {
-		f, now := flight{commit: c.commit}, time.Now()
+		f, now := flight{least: c.least, commit: c.commit}, time.Now()
 		f.add(1, now)
 		if got := f.wait(now, c.sync); got != c.want {
 			t.Errorf("%s: entries are %v apart, want %v", c.name, got, c.want)
 		}
+	}
+}
+
+// A longer route looks like queueing at first.
+func TestGapShrinksAgainAfterTheRoundTripGrows(t *testing.T) {
+	const near, far = 2 * time.Millisecond, 64 * time.Millisecond
+	f, now := flight{}, time.Now()
+	f.add(1, now)
+	for _, took := range slices.Concat([]time.Duration{near}, slices.Repeat([]time.Duration{far}, 80)) {
+		f.add(1, now)
+		f.remove(1, took)
+	}
+	if got := f.wait(now, time.Millisecond); got > far/maxDepth {
+		t.Errorf("entries are %v apart, want at most %v", got, far/maxDepth)
 	}
 }
