@@ -158,6 +158,8 @@ func (svc *upgradeService) shovelBacklog(ctx context.Context, p *meta.Parameter,
 }
 
 func (svc *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishUpgradeRequest) (*adminv1.FinishUpgradeResponse, error) {
+	svc.pair.Changing.Add(1) // a switchover waits, so that its last round copies the new behaviour
+	defer svc.pair.Changing.Add(-1)
 	plan, err := svc.PlanUpgrade(ctx, nil)
 	switch {
 	case err != nil:
@@ -167,6 +169,8 @@ func (svc *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishU
 	case svc.broker.State().Pairing().Role == meta.Standby && plan.Status.Behaviour != plan.Status.Newest:
 		return nil, notHere("a standby has the behaviour of its primary: run %s there",
 			shell.Offer(standby.PartnerID(svc.broker.State()), "upgrade finish"))
+	case svc.broker.State().Pairing().Role == meta.Yielding && plan.Status.Behaviour != plan.Status.Newest:
+		return nil, notHere("%s: finish the upgrade afterwards, on the primary", meta.SwitchingOver)
 	case r.GetForce():
 	case svc.pair.StandbyIsOlder(ctx):
 		return nil, notHere("the standby runs an earlier release, and could not follow any more: upgrade it first, or add --force")

@@ -1,11 +1,14 @@
 package management
 
 import (
+	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -36,5 +39,24 @@ func TestUpgradeOfAPair(t *testing.T) {
 		b.awaitCopy()
 		b.equal("the standby's behaviour", state().Behaviour(), meta.NewestRelease)
 		b.must(b.Nodes[0].FinishUpgrade(false))
+	})
+}
+
+// The last round of a switchover may be over, and the new primary would take the finish back.
+func TestFinishIsRefusedDuringASwitchover(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		from := testcluster.UpgradedFrom(t, meta.Release07)
+		a, b := startSource(t, 1, from), startSite(t, 1, from)
+		b.follow(a)
+		b.awaitCopy()
+		var switching sync.WaitGroup
+		switching.Go(func() { b.ok(b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{})) })
+		for a.state().Serves() {
+			time.Sleep(100 * time.Microsecond)
+		}
+		a.refused("a finish on a primary that yields", codes.FailedPrecondition, a.Nodes[0].FinishUpgrade(true))
+		switching.Wait()
+		b.must(b.Nodes[0].FinishUpgrade(false))
+		b.equal("the new primary's behaviour", b.state().Behaviour(), meta.NewestRelease)
 	})
 }
