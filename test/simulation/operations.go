@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -193,14 +194,29 @@ func (w *world) leave(e event) {
 	}
 	n := claimed[0]
 	if err := w.Record(incident(leave, n), func() error {
+		var stays bool
 		err := eventually(func() error {
 			err := failure(n.Admin().LeaveCluster(w.call(), &adminv1.LeaveClusterRequest{}))
+			if stays = heldByDeadLetters(n, err); stays {
+				return nil
+			}
 			r, _ := nodes[0].Admin().ListNodes(w.call(), &adminv1.ListNodesRequest{})
 			return unless(err == nil || len(r.GetNodes()) == len(nodes)-1, "%w", err)
 		})
+		if stays {
+			return nil
+		}
 		w.Locked(func() { w.nodes = without(w.nodes, n) })
 		return cmp.Or(err, n.Stop())
 	}); err != nil {
 		w.Violate("operation", "leave of %s: %v", n.Name, err)
 	}
+}
+
+// heldByDeadLetters reports whether err rightly keeps n in a superseded cluster. Its queues take no
+// dead letters, so one that has some on their way cannot move.
+func heldByDeadLetters(n *testcluster.Node, err error) bool {
+	running := n.Node()
+	return err != nil && strings.Contains(err.Error(), "its dead letters wait") &&
+		running != nil && running.Broker().State().Pairing().Role == meta.Superseded
 }

@@ -53,10 +53,14 @@ func (w *world) undoneMistakes(p part) workload {
 			time.Sleep(restTime) // a mistake whose call has failed may still take effect
 			b.retry(jobs)
 			w.await("undo", func() error { return b.restore(nil) })
-			r, _ := w.admin().GetMessages(w.call(), &adminv1.GetMessagesRequest{Vhost: b.vhost, Name: mainQueue, Count: 10_000,
-				AckMode: adminv1.AckMode_ACK_MODE_ACKNOWLEDGE}) // the rules report what is missing
-			for _, m := range r.GetMessages() {
-				b.Undone.Deliveries = append(b.Undone.Deliveries, &contract.Delivery{ID: string(m.GetBody())})
+			// Each message takes a round trip to the queue's node, so one call for all could time out.
+			for more := true; more; {
+				r, _ := w.admin().GetMessages(w.call(), &adminv1.GetMessagesRequest{Vhost: b.vhost, Name: mainQueue, Count: 100,
+					AckMode: adminv1.AckMode_ACK_MODE_ACKNOWLEDGE}) // the rules report what is missing
+				for _, m := range r.GetMessages() {
+					b.Undone.Deliveries = append(b.Undone.Deliveries, &contract.Delivery{ID: string(m.GetBody())})
+				}
+				more = len(r.GetMessages()) > 0
 			}
 		},
 		check: func() {
