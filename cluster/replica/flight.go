@@ -19,15 +19,19 @@ const (
 	minGap = time.Millisecond
 	// maxProposals bounds the entries in flight if commits stall.
 	maxProposals = 2 * maxDepth
-	// minFlight and maxFlight are the range of the bound on their bytes. The first keeps a disk busy,
-	// and the second a link of 100 MB/s with a round trip of 80 ms.
+	// minFlight and maxFlight are the range of the bound on their bytes. The first keeps a disk busy.
+	// More would only queue, and outlast the cache from which followers are served. So the bound grows
+	// only by what a link of linkRate bytes a second holds during a round trip.
 	minFlight, maxFlight = 3 * maxEntry, 8 << 20
+	linkRate             = 100e6
+	// tripPause is the time without entries after which the round trip is measured anew.
+	tripPause = time.Second / 4
 )
 
 // flight tracks the entries that a leader has proposed and not yet committed, and says when the next
 // may follow. It is safe for concurrent use.
 type flight struct {
-	limit int // on bytes; one entry may exceed it
+	limit int // the highest bound on bytes; one entry may exceed it
 
 	mu      sync.Mutex
 	entries int
@@ -35,6 +39,7 @@ type flight struct {
 	last    time.Time     // of the newest proposal
 	commit  time.Duration // moving average of the time from a proposal to its commit
 	least   time.Duration // that time without queueing: it falls at once, and rises slowly
+	trip    time.Duration // the shortest since the last pause; a load cannot raise it
 }
 
 // flightLimit returns the bound on the bytes in flight for a node's memory, which may be nil.
@@ -45,21 +50,34 @@ func flightLimit(memory *budget.Budget) int {
 	return int(min(max(memory.Memory()/64, minFlight), maxFlight))
 }
 
+// flying is an entry of a flight.
+type flying struct {
+	at    time.Time // when it was proposed
+	bytes int
+	first bool // after a pause
+}
+
 // add counts a proposed entry.
-func (f *flight) add(bytes int, now time.Time) {
+func (f *flight) add(bytes int, now time.Time) flying {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	e := flying{at: now, bytes: bytes, first: f.entries == 0 && now.Sub(f.last) >= tripPause}
 	f.entries++
 	f.bytes += bytes
 	f.last = now
+	return e
 }
 
 // remove counts an entry that has committed or failed.
-func (f *flight) remove(bytes int, took time.Duration) {
+func (f *flight) remove(e flying, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.entries--
-	f.bytes -= bytes
+	f.bytes -= e.bytes
+	took := now.Sub(e.at)
+	if e.first || took < f.trip {
+		f.trip = took
+	}
 	if f.least == 0 {
 		f.commit, f.least = took, took
 	}
@@ -71,7 +89,7 @@ func (f *flight) remove(bytes int, took time.Duration) {
 func (f *flight) full() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.entries >= maxProposals || f.bytes >= f.limit
+	return f.entries >= maxProposals || f.bytes >= min(minFlight+int(f.trip.Seconds()*linkRate), f.limit)
 }
 
 // wait returns how much longer an entry that is not full should gather operations. syncTime is

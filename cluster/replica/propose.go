@@ -43,8 +43,7 @@ type proposal struct {
 	future raft.ApplyFuture
 	ops    []*block.Op
 	late   bool
-	at     time.Time // when the entry was proposed
-	bytes  int       // of the entry
+	flying
 }
 
 func newProposer(r *LeaderLog) *proposer {
@@ -191,9 +190,8 @@ func (p *proposer) send() {
 		ops = nil
 	}
 	// Raft retains the data. A copy costs no more than clearing a new buffer of a guessed size.
-	data, now := slices.Clone(p.entry.buf), time.Now()
-	p.flight.add(len(data), now)
-	p.sent <- proposal{at: now, bytes: len(data), future: p.r.g.raft.Apply(data, 0), ops: ops}
+	data := slices.Clone(p.entry.buf)
+	p.sent <- proposal{flying: p.flight.add(len(data), time.Now()), future: p.r.g.raft.Apply(data, 0), ops: ops}
 	p.begin()
 }
 
@@ -209,7 +207,7 @@ func (p *proposer) answer() {
 			} else {
 				p.r.g.latency.Store(int64(time.Since(s.at)))
 			}
-			p.flight.remove(s.bytes, time.Since(s.at))
+			p.flight.remove(s.flying, time.Now())
 			if p.held.Load() {
 				tasks.Signal(p.r.wake)
 			}

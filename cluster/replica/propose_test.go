@@ -52,7 +52,7 @@ func TestProposeByWhatIsInFlight(t *testing.T) {
 				}
 				p.r.take()
 				for range c.entries {
-					p.flight.remove(c.bytes, 0)
+					p.flight.remove(flying{at: time.Now(), bytes: c.bytes}, time.Now())
 				}
 			}
 		})
@@ -85,10 +85,23 @@ func TestGapShrinksAgainAfterTheRoundTripGrows(t *testing.T) {
 	f, now := flight{}, time.Now()
 	f.add(1, now)
 	for _, took := range slices.Concat([]time.Duration{near}, slices.Repeat([]time.Duration{far}, 80)) {
-		f.add(1, now)
-		f.remove(1, took)
+		f.remove(f.add(1, now), now.Add(took))
 	}
 	if got := f.wait(now, time.Millisecond); got > far/maxDepth {
 		t.Errorf("entries are %v apart, want at most %v", got, far/maxDepth)
+	}
+}
+
+func TestBytesInFlightFollowTheRoundTrip(t *testing.T) {
+	for trip, want := range map[time.Duration]int{time.Millisecond: 4, 20 * time.Millisecond: 7, time.Second: 17} {
+		f, now := flight{limit: maxFlight}, time.Now()
+		f.remove(f.add(1, now), now.Add(trip))
+		f.remove(f.add(maxEntry, now), now.Add(time.Minute)) // it has queued behind other groups
+		for !f.full() {
+			f.add(maxEntry, now)
+		}
+		if f.entries != want {
+			t.Errorf("a round trip of %v admits %d full entries, want %d", trip, f.entries, want)
+		}
 	}
 }
