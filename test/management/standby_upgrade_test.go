@@ -52,7 +52,7 @@ func TestFinishIsRefusedDuringASwitchover(t *testing.T) {
 		var switching sync.WaitGroup
 		switching.Go(func() { b.ok(b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{})) })
 		for a.state().Serves() {
-			time.Sleep(100 * time.Microsecond)
+			time.Sleep(100 * time.Microsecond) // on fake time, and shorter than the primary yields
 		}
 		a.refused("a finish on a primary that yields", codes.FailedPrecondition, a.Nodes[0].FinishUpgrade(true))
 		switching.Wait()
