@@ -37,6 +37,7 @@ type publishBuffer struct {
 	once   *directCall // nil except in Server.publish
 
 	shedWeight atomic.Int64 // sum of heldBlock.shed
+	redated    atomic.Int64 // the latest time to which send has dated a block
 
 	detached chan struct{}        // closed when the connection's end no longer waits for the messages
 	detach   func()               // closes detached
@@ -292,7 +293,9 @@ func (h *publishBuffer) send(b heldBlock) {
 		b.Answer(nil)
 		return
 	}
-	b.Block.Arrive(h.c.Clock().Now())
+	now := h.c.Clock().Now()
+	h.redated.Store(now)
+	b.Block.Arrive(now)
 	h.c.flow.launch(b.Publication)
 	b.to.Handle.Publish(b.Publication)
 }

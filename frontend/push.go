@@ -104,6 +104,9 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 		}
 		p.countInflow(b)
 		if held == nil || !held.add(b.queue, pub) {
+			if h := p.c.publishBuffer.Load(); h != nil && pub.Block.Predates(h.redated.Load()) {
+				pub.Block.Arrive(p.c.Clock().Now())
+			}
 			p.c.flow.launch(pub)
 			b.queue.Handle.Publish(pub)
 		}

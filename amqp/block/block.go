@@ -51,6 +51,10 @@ func (b *Block) Arrive(now int64) {
 	}
 }
 
+// Predates reports whether b was begun before the time t of an Arrive. If it is to follow the blocks
+// that were dated then, it must Arrive too, or its TTLs and delays would end before theirs.
+func (b *Block) Predates(t int64) bool { return b.Count > 0 && ArrivedOf(b.Records) < t }
+
 // Fits reports whether r may be appended to b. An empty block accepts any record. Otherwise the
 // block must stay within TargetLen, and a large body needs a block of its own.
 func (b *Block) Fits(r *Record) bool {

@@ -103,6 +103,8 @@ type Queue struct {
 	local      atomic.Pointer[queue.Queue]
 	localCalls atomic.Int64
 	direct     atomic.Bool
+	// redated is the latest time to which send has dated publications, in Unix milliseconds.
+	redated atomic.Int64
 
 	// order is held while requests are passed to the leader, so that they arrive in sequence.
 	order sync.Mutex

@@ -58,6 +58,7 @@ type attempt struct {
 func (q *Queue) Publish(p *queue.Publication) {
 	if e := q.enter(); e != nil {
 		if q.direct.Load() {
+			q.dateAfterResent(p)
 			e.Publish(p)
 			q.leave()
 			return
@@ -68,6 +69,14 @@ func (q *Queue) Publish(p *queue.Publication) {
 	q.order.Lock()
 	defer q.order.Unlock()
 	q.publish(p)
+}
+
+// dateAfterResent keeps a client's messages from falling due before those that were resent while it
+// was being read.
+func (q *Queue) dateAfterResent(p *queue.Publication) {
+	if p.Flow != nil && p.Block.Predates(q.redated.Load()) {
+		p.Block.Arrive(q.opts.Clock.Now())
+	}
 }
 
 // forward passes the dead letters that pass has set aside to Options.ForwardDeadLetters.
@@ -92,6 +101,7 @@ func (q *Queue) publish(p *queue.Publication) {
 		(&publication{q: q, client: p}).answer(nil)
 		return
 	}
+	q.dateAfterResent(p)
 	q.mu.Lock()
 	if q.phase == phaseYielded {
 		q.late = append(q.late, queue.Arrival{Publication: p})
@@ -418,7 +428,8 @@ func (q *Queue) send(h Leader, all bool) {
 		} else {
 			b.Records = copyRecords(b.Records)
 		}
-		b.Arrive(q.opts.Clock.Now())
+		q.redated.Store(q.opts.Clock.Now())
+		b.Arrive(q.redated.Load())
 		list = append(list, p.attempt(b, q.senderSequence.missing(i)))
 	}
 	q.mu.Unlock()

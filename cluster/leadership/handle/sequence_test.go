@@ -53,6 +53,38 @@ func TestAnswersOutOfOrder(t *testing.T) {
 	}
 }
 
+// TestLaterMessageIsNotDueEarlier has a client begin a message before the earlier ones are resent, and
+// publish it afterwards.
+func TestLaterMessageIsNotDueEarlier(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := &Options{Node: 1, Run: 1}
+		o.SetDefaults()
+		q := New(theQueue, o)
+		defer q.Close()
+		const delay = 5000
+		var both [2]queue.Publication
+		for i := range both {
+			now := o.Clock.Now()
+			both[i].Flow = new(debt)
+			both[i].Block.Append(&block.Record{Arrived: now, Deadline: now + delay, Body: []byte("body")})
+		}
+		q.Publish(&both[0])
+		time.Sleep(time.Second) // on the bubble's clock
+		leader := leadScripted(q)
+		q.Publish(&both[1])
+		got := leader.take()
+		if len(got) != len(both) {
+			t.Fatalf("the leader got %d publications", len(got))
+		}
+		for i, p := range got {
+			if left := p.Block.MinDeadline - o.Clock.Now(); left != delay {
+				t.Errorf("message %d is due in %d ms, want %d", i, left, delay)
+			}
+		}
+	})
+}
+
 // TestTimeoutBreaksChain lets a leader appear when only the first publication has timed out.
 func TestTimeoutBreaksChain(t *testing.T) {
 	t.Parallel()
