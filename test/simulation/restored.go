@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -117,7 +118,7 @@ func (tw *twins) drain(n *testcluster.Node) map[string][]string {
 	got := map[string][]string{}
 	tw.require("restored", tw.connect(n, func(c visit) error {
 		for _, name := range append(slices.Clone(tw.queues), letterQueue) {
-			got[name] = nil
+			var list []amqp.Delivery
 			for {
 				m, ok, err := c.Get(name, true)
 				if err != nil {
@@ -126,6 +127,12 @@ func (tw *twins) drain(n *testcluster.Node) map[string][]string {
 				if !ok {
 					break
 				}
+				list = append(list, m)
+			}
+			// Letters from different queues that expire together have no order.
+			slices.SortStableFunc(list, func(a, b amqp.Delivery) int { return strings.Compare(sourceOf(a), sourceOf(b)) })
+			got[name] = nil
+			for _, m := range list {
 				got[name] = append(got[name], pastOf(m))
 			}
 		}
@@ -138,5 +145,11 @@ func (tw *twins) drain(n *testcluster.Node) map[string][]string {
 func pastOf(m amqp.Delivery) string {
 	count, _ := m.Headers["x-delivery-count"].(int64)
 	reason, _ := m.Headers["x-last-death-reason"].(string)
-	return fmt.Sprintf("%s/%d/%s", label(m.Body), count, reason)
+	return fmt.Sprintf("%s/%d/%s/%s", label(m.Body), count, reason, sourceOf(m))
+}
+
+// sourceOf returns the queue that a dead letter comes from.
+func sourceOf(m amqp.Delivery) string {
+	source, _ := m.Headers["x-last-death-queue"].(string)
+	return source
 }
