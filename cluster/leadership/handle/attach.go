@@ -84,6 +84,7 @@ func (t *transition) run() {
 		close(a.arrived)
 	})
 	t.awaitLingering()
+	t.q.abandonReplaced()
 	for !t.attach() {
 		time.Sleep(attachPause) // until the leader answers, or is lost or replaced
 	}
@@ -100,6 +101,20 @@ func (t *transition) awaitLingering() {
 		if !tasks.Await(last, limit.C) {
 			return
 		}
+	}
+}
+
+// abandonReplaced ends the replaced attachments at their leaders. Usually their engines have ended. But
+// a node whose metadata lag may have reached the engine of a later change, and returns to it.
+func (q *Queue) abandonReplaced() {
+	q.abandoning.Lock()
+	defer q.abandoning.Unlock()
+	q.mu.Lock()
+	list := q.replaced
+	q.replaced = nil
+	q.mu.Unlock()
+	for _, a := range list {
+		a.abandon()
 	}
 }
 
@@ -173,6 +188,9 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 			if last := a.linger(); last != nil {
 				t.lingering = append(t.lingering, last)
 			}
+			fallthrough
+		default:
+			q.replaced = append(q.replaced, a)
 		}
 		c.current.Store(nil) // after linger: Reserve takes no lock
 		c.mu.Unlock()
@@ -391,9 +409,10 @@ func (c *consumer) attach(t *transition) bool {
 		}
 		cancelled := c.cancelled
 		c.mu.Unlock()
-		if cancelled || a.superseded() { // during Consume
+		if cancelled { // during Consume
 			t.to.Cancel(&a.Consumer)
 		}
+		a.endIfReplaced()
 	case isRefusal(err):
 		a.fail(err)
 	case errors.Is(err, queue.ErrExclusiveUse): // another consumer came first

@@ -116,6 +116,25 @@ func (a *attachment) end() {
 	a.ended = true
 }
 
+// abandon ends a at a leader on another node. One of protocol 1 may have passed it on; see legacyLeader.
+func (a *attachment) abandon() {
+	if p, remote := a.to.(proxy); remote && !isLegacy(a.to) {
+		p.Abandon(&a.Consumer)
+	}
+}
+
+// endIfReplaced follows a successful Consume. If a was replaced during that call, it may have been
+// ended too early, and the leader would keep a consumer without a client.
+func (a *attachment) endIfReplaced() {
+	switch {
+	case a.accepting():
+	case a.Stream != nil, a.NoAck:
+		a.to.Cancel(&a.Consumer)
+	default:
+		a.abandon()
+	}
+}
+
 // Reserve implements queue.Receiver.
 func (a *attachment) Reserve(from *queue.Consumer, n int) int {
 	if !a.accepting() {
@@ -290,9 +309,7 @@ func (c *consumer) start() (pending bool, err error) {
 		q.mu.Unlock()
 		err := h.Consume(&a.Consumer)
 		if err == nil {
-			if a.superseded() {
-				h.Cancel(&a.Consumer)
-			}
+			a.endIfReplaced()
 			return nil
 		}
 		a.end()

@@ -30,7 +30,7 @@
 // the new leader has removed the message or delivered it to another consumer: settling it does
 // nothing. Acks are kept until the queue confirms them, and are resent to the next leader. So are
 // requeues, in a form that counts once even if the former leader has stored them (recount.go). Once a
-// consumer is being attached to a new leader, it receives nothing from the old one.
+// consumer is being attached to a new leader, it receives nothing from the old one, where it is ended.
 //
 // A consumer of a stream holds no deliveries. The handle resolves its start to an offset once, and
 // attaches it to each leader at the offset after its last delivery (stream.go).
@@ -51,6 +51,7 @@
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. The lock order is Queue.order, Queue.mu, consumer.mu.
-// The leader may call back synchronously, so it is never called with either of the last two held.
+// All methods are safe for concurrent use. The lock order is Queue.abandoning or Queue.order, then
+// Queue.mu, then consumer.mu. The leader may call back synchronously, so it is never called with
+// either of the last two held.
 package handle

@@ -91,6 +91,13 @@ type Greeter interface {
 	Greet() (engineID uint64, err error)
 }
 
+// proxy is a Leader on another node.
+type proxy interface {
+	// Abandon ends a consumer and requeues its unsettled deliveries, before any later call of Consume
+	// takes effect there. It does not block, and does nothing if the consumer has ended.
+	Abandon(c *queue.Consumer)
+}
+
 // Queue is the handle through which the clients of this node use a queue.
 type Queue struct {
 	vhost string
@@ -106,6 +113,8 @@ type Queue struct {
 	// redated is the latest time to which send has dated publications, in Unix milliseconds.
 	redated atomic.Int64
 
+	// abandoning is held by abandonReplaced, so that a later transition does not get ahead of it.
+	abandoning sync.Mutex
 	// order is held while requests are passed to the leader, so that they arrive in sequence.
 	order sync.Mutex
 	mu    sync.Mutex // guards the fields below
@@ -135,6 +144,8 @@ type Queue struct {
 	// of consumers cancelled under an earlier leader.
 	loose   offsets.Set
 	settled settled
+	// replaced are the attachments that no longer count, and that their leaders may still serve.
+	replaced []*attachment
 
 	attempts attempts // has its own lock
 }

@@ -62,10 +62,6 @@ func (a *attachment) deliverRead(pieces []queue.Piece) {
 	go c.q.Wake(c.client) // the current leader may have been refused this room
 }
 
-// superseded reports whether a belongs to a stream and was replaced. If that happened during
-// Consume, the Cancel came too early, and a member of a group could stay active without a client.
-func (a *attachment) superseded() bool { return a.Stream != nil && !a.isCurrent() }
-
 // ActivityChanged implements queue.ActivityReceiver. A member of a stream's consumer group keeps
 // its activity until the next leader reports another, so its client does not notice a failover.
 func (a *attachment) ActivityChanged(_ *queue.Consumer, now queue.Activity) {

@@ -214,6 +214,21 @@ func (h *remoteQueue) Cancel(c *queue.Consumer) {
 	k.detach() // in case there was no reply
 }
 
+// Abandon ends c without a round trip, and has the leader requeue its unsettled deliveries. The
+// leader does that before it attaches another consumer of this link to the queue.
+func (h *remoteQueue) Abandon(c *queue.Consumer) {
+	s := h.on
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	k := s.consumerOf(h, c)
+	s.mu.Unlock()
+	if k != nil {
+		k.cancelled()
+	}
+}
+
 // Wake implements queue.Handle.
 func (h *remoteQueue) Wake(c *queue.Consumer) {
 	s := h.on
