@@ -111,6 +111,9 @@ func (w *world) run(t *testing.T) {
 	defer w.senders.Wait()
 	defer w.endClients()
 
+	if w.plans(damage) { // a group that the first node has founded alone has no second copy yet
+		w.await("health", w.healthy)
+	}
 	idle := measure()
 	if w.plans(standby) {
 		w.startPair()
