@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -97,6 +98,35 @@ func TestTransferOneQueue(t *testing.T) {
 		}
 		if n := len(slices.Collect(q.state().ReplicaGroups())); n > 3 {
 			t.Errorf("%d groups, want one for each node at most", n)
+		}
+	})
+}
+
+// TestRemovedLeaderRepeatsNothing removes the member that leads, while a consumer without
+// acknowledgements receives a steady flow.
+func TestRemovedLeaderRepeatsNothing(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		q := newQuorum(t)
+		deliveries, ch := q.channel(t, 1).consume("q", "c"), q.channel(t, 1)
+		const messages = 400
+		var publisher sync.WaitGroup
+		defer publisher.Wait()
+		publisher.Go(func() {
+			for i := range messages {
+				if err := ch.Publish("", "q", false, false, amqp.Publishing{Body: fmt.Append(nil, i)}); err != nil {
+					t.Error(err)
+				}
+				time.Sleep(10 * time.Millisecond) // fake time, so that the flow outlasts the removal
+			}
+		})
+		client := adminv1.NewMemberServiceClient(q.node(1).Admin().As(guestOf(q.node(1)), "test"))
+		orPanic(client.ChangeMembers(t.Context(), &adminv1.ChangeMembersRequest{
+			Change: adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Node: q.id(0), Vhost: "/", Name: "q"}))
+		for i, d := range take(t, deliveries, messages) {
+			if string(d.Body) != fmt.Sprint(i) {
+				t.Fatalf("message %d is %s", i, d.Body)
+			}
 		}
 	})
 }

@@ -78,6 +78,9 @@ type Options struct {
 	Timeout time.Duration
 	// OnLead is called when this node starts an epoch as leader. It must not block, and may be nil.
 	OnLead func(*LeaderLog)
+	// HandOver is called for the transfers that the member plans itself: when it is to leave, or to
+	// replace its copy. The owner prepares its engines, and calls Group.Transfer. It may be nil.
+	HandOver func(to string) error
 	// Peers returns the intended members, regardless of the log. The default returns Members.
 	Peers func() []string
 	// RecoveryWait is raftfence.Options.Patience.

@@ -104,7 +104,7 @@ func (g *Group) changeOne(want []string, caughtUp func(node string) bool) (done,
 			continue
 		}
 		if string(s.ID) == g.opts.Node { // the next leader removes this member
-			return false, false, g.Transfer("")
+			return false, false, g.handOver("")
 		}
 		// The copy of s may be the only intact one.
 		if g.Fault() != nil || len(have) == 2 && !g.scrubber.recentlyVerified() {
@@ -189,6 +189,14 @@ func (g *Group) Transfer(node string) error {
 		return g.raft.LeadershipTransfer().Error()
 	}
 	return g.raft.LeadershipTransferToServer(raft.ServerID(node), raft.ServerAddress(node)).Error()
+}
+
+// handOver is Transfer by way of Options.HandOver.
+func (g *Group) handOver(node string) error {
+	if g.opts.HandOver != nil {
+		return g.opts.HandOver(node)
+	}
+	return g.Transfer(node)
 }
 
 // hasOthers reports whether the group has another voter, and thus possibly another full copy.

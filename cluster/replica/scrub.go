@@ -173,7 +173,7 @@ func (g *Group) seekReplacement() {
 		case m.Node == g.opts.Node || !m.Voter:
 		case leader == m.Node && g.verified(m.Node):
 			g.opts.OnReplaceable(g)
-		case leader == g.opts.Node && g.verified(m.Node) && g.Transfer(m.Node) == nil:
+		case leader == g.opts.Node && g.verified(m.Node) && g.handOver(m.Node) == nil:
 			leader = ""
 		}
 	}

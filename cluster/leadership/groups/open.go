@@ -149,7 +149,8 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		OnLead: func(r *replica.LeaderLog) {
 			g.opts.Tasks.Spawn(func() { g.lead(p, r) })
 		},
-		Logger: g.loggerOf(p.id),
+		HandOver: func(to string) error { return g.transfer(p, to) },
+		Logger:   g.loggerOf(p.id),
 	})
 	if err == nil {
 		p.alone.Store(nil)
