@@ -169,6 +169,16 @@ func (ws windows) cover(s Span) bool {
 	return slices.ContainsFunc(ws, func(w Span) bool { return w.From <= s.From && s.To <= w.To })
 }
 
+// longestGap returns the longest part of s that has no window. ws is sorted by start.
+func (ws windows) longestGap(s Span) (longest time.Duration) {
+	for _, w := range ws {
+		if w.Overlaps(s) {
+			longest, s.From = max(longest, w.From-s.From), min(w.To, s.To)
+		}
+	}
+	return max(longest, s.To-s.From)
+}
+
 // A question asks when the clients of a node have a doubt. An empty node stands for any, and for any
 // queue type: the way to the queue leads through other queues.
 type question struct {

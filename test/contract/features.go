@@ -202,11 +202,12 @@ func (c *checker) checkDeliveryCounts() {
 func (c *checker) checkLeases() {
 	for _, d := range c.Deliveries {
 		lease := c.scaled(c.Lease, d.To)
-		if c.Lease == 0 || d.To == Never || d.To-d.From < lease+lease/10+travelTime || c.sent[d.ID] == nil {
+		over := lease + lease/10 + travelTime
+		if c.Lease == 0 || d.To == Never || d.To-d.From < over || c.sent[d.ID] == nil {
 			continue
 		}
 		got := c.got[d.ID]
-		excused := c.jumps.touch(d.Span) || c.mayNotReturn(d.ID) || c.doubts(heldClient, d.By.Node).touch(d.Span)
+		excused := c.mayNotReturn(d.ID) || c.doubts(heldClient, d.By.Node).longestGap(d.Span) < over
 		c.judge("lease", got[len(got)-1] != d || c.dead[d.ID] != nil, excused, "a message stayed with its consumer beyond its lease", d.ID)
 	}
 }

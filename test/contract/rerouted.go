@@ -21,7 +21,7 @@ func (h *History) CheckRerouted(r *Rerouted) {
 		if p.Outcome == Confirmed {
 			delayed := h.During(Span{p.From, p.To + strayStoreTime}, Losses|Slow|Sicken)
 			// These messages are the first to give way to a full disk.
-			excused := (delayed && h.During(life, Crash|Stop|Stall)) || h.During(life, Wipe|Refill|Alarm)
+			excused := (delayed && h.During(life, Crash|Stop|Stall, p.By.Node)) || h.During(life, Alarm)
 			h.Judge("rerouted", len(got[p.ID]) > 0, excused, "an unroutable message was not kept: %v", p)
 		}
 		h.Judge("undone once", len(got[p.ID]) <= 1, r.Interrupted, "an unroutable message has arrived %d times: %v", len(got[p.ID]), p)

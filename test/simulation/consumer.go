@@ -18,6 +18,7 @@ type consumer struct {
 	next         int64 // the offset at which it resumes in a stream
 	failedOver   bool  // it has connected to a site that was promoted by force
 	prompt       bool  // see promptReader
+	stalled      bool  // see stallsAfterFaults; the workers own it
 
 	// The state of an MQTT session.
 	subscribed atomic.Bool
@@ -151,6 +152,9 @@ func (s *subscription) settle(o contract.Outcome) error {
 func (s *subscription) decide(id string) (wait time.Duration, _ contract.Outcome) {
 	if s.faulty.Err() != nil && s.into == &s.lane.Deliveries && s.lane.failsAfterFaults(id) {
 		return 0, contract.Requeued
+	}
+	if s.stallsAfterFaults() {
+		return lateStall, contract.Acked
 	}
 	if s.outlastsDefaultLimit(id) {
 		return upTo(s.rng, 50*time.Millisecond), contract.Requeued

@@ -48,6 +48,19 @@ func (l *lane) failsAfterFaults(id string) bool {
 	return l.vhost == turnLane && l.has(deliveryLimit) && strings.ContainsAny(id[len(id)-1:], "147")
 }
 
+// lateStall outlasts a lease and what the last fault excuses.
+const lateStall = 10 * time.Second
+
+// stallsAfterFaults reports whether c holds its deliveries beyond their leases now. It does so once.
+func (c *consumer) stallsAfterFaults() bool {
+	l := c.lane
+	if c.stalled || c.faulty.Err() == nil || c.into != &l.Deliveries || l.vhost != turnLane || !l.has(leases) {
+		return false
+	}
+	c.stalled = true
+	return true
+}
+
 // retryAlarms raises the alarm of each shortage again, and probes it through every node.
 func (w *world) retryAlarms() {
 	for _, e := range w.Events {
