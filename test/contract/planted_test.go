@@ -28,6 +28,12 @@ var tolerances = map[string]tolerance{
 		s.strike(Stop, "other", 8)
 		s.Publishes[0].Delay = time.Second + either(planted, travelTime, 2*travelTime)
 	}},
+	"a delayed message waits for its other queue": {"repeat", Traits{Type: Quorum, Entry: true, FannedOut: true}, true, func(s *sample, planted bool) {
+		s.repeat(false)
+		s.Publishes[1].Delay = time.Second
+		s.hold(Crash, "other", 1, either[time.Duration](planted, 19, 2))
+		s.strike(Crash, "third", 20)
+	}},
 	"a TTL rests during a rejoin": {"ttl", Traits{Type: Classic}, true, func(s *sample, planted bool) {
 		s.hold(Stop|Refill, "other", 9, 12)
 		s.Publishes[1].TTL, s.Deliveries[1].Span = time.Second, either(planted, at(13), at(14))

@@ -20,7 +20,10 @@ func (c *checker) copied(id string, by time.Duration) bool {
 	if got := c.got[id]; len(got) > 0 {
 		// One whose target holds it back may take any time to acknowledge what has arrived.
 		arrived := Span{p.From, min(by, c.storedBy(got[0].From)+lateTime)}
-		if c.capacity() == 0 && c.MaxRate == 0 && c.MaxStored == 0 && !c.During(arrived, Alarm) {
+		// "A delayed message that is in flight to several queues [...] may reach some of them twice." It is
+		// for as long as one of them is out of reach.
+		awaitsOther := p.Delay > 0 && c.FannedOut && c.troubled(arrived)
+		if c.capacity() == 0 && c.MaxRate == 0 && c.MaxStored == 0 && !c.During(arrived, Alarm) && !awaitsOther {
 			onTheWay = arrived
 		}
 	}
