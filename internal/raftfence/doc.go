@@ -31,7 +31,7 @@
 //   - otherwise after [Options.Patience].
 //
 // It still catches up with the longest log among the answers. A committed entry is therefore lost
-// only if the disks of all answering members that had synced it have destroyed it.
+// only if the disks of all answering voters that had synced it have destroyed it.
 //
 // # Use
 //

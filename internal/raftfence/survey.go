@@ -3,6 +3,7 @@ package raftfence
 import (
 	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -145,8 +146,8 @@ func (f *Fence) survey(r *raft.Raft, peers []string, stop <-chan struct{}) map[s
 	return reports
 }
 
-// bounds returns the greatest term and log end in the reports. The error is nil if they cover all
-// that self can have promised, which is so in two cases:
+// bounds returns the greatest term in the reports, and their floorOf. The error is nil if they cover
+// all that self can have promised, which is so in two cases:
 //
 //   - The leader of the latest term and a majority of its voters have answered, all intact. No
 //     later leader can exist, and this one has every entry that it counts an acknowledgement for.
@@ -154,8 +155,9 @@ func (f *Fence) survey(r *raft.Raft, peers []string, stop <-chan struct{}) map[s
 //     has a copy in one of the logs, and so in the most up-to-date one.
 func bounds(self string, peers []string, reports map[string]report) (term uint64, floor position, err error) {
 	for _, r := range reports {
-		term, floor = max(term, r.Term), later(floor, later(r.End, r.Pledged))
+		term = max(term, r.Term)
 	}
+	floor = floorOf(self, reports)
 	majority := func(voters []string, c Cause) bool {
 		n := 0
 		for _, v := range voters {
@@ -185,6 +187,30 @@ func bounds(self string, peers []string, reports map[string]report) (term uint64
 		return term, floor, ErrMajorityLost
 	}
 	return term, floor, nil
+}
+
+// floorOf returns the end of the most up-to-date log that may have a committed entry.
+//
+// A member without a vote can be ahead of all others, with entries that a leader has sent and not
+// stored. It cannot stand for election, so nobody could ever catch up with it. Its log is left out if
+// a majority of the voters show no loss: one of those has each committed entry, even if the next
+// configuration has committed it.
+func floorOf(self string, reports map[string]report) (floor position) {
+	eligible := maps.Clone(reports)
+	maps.DeleteFunc(eligible, func(node string, r report) bool { return len(r.Voters) > 0 && !slices.Contains(r.Voters, node) })
+	voters, intact := latestVoters(self, eligible), 0
+	for _, node := range voters {
+		if r, ok := eligible[node]; ok && r.Cause <= Unsure && r.Pledged == (position{}) {
+			intact++
+		}
+	}
+	if intact > len(voters)/2 {
+		reports = eligible
+	}
+	for _, r := range reports {
+		floor = later(floor, later(r.End, r.Pledged))
+	}
+	return floor
 }
 
 // latestVoters returns the voters according to the most up-to-date log that names any.
