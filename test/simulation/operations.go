@@ -17,6 +17,10 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
+// raftBackoff is the longest pause of a Raft leader between two attempts to reach a member. One that has
+// returned stays behind for that time.
+const raftBackoff = 10240 * time.Millisecond
+
 // operate does what an operator does. A request may fail only because of another event.
 func (w *world) operate(e event) {
 	rng, nodes := w.random(e), w.members()
@@ -34,6 +38,11 @@ func (w *world) operate(e event) {
 		w.Locked(func() {
 			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults, hindrances, parts{diskAlarm, fullDisk, switchover, promotion})...)
 		})
+		if err != nil && strings.Contains(err.Error(), "is behind") {
+			w.Locked(func() {
+				excused = excused || w.during(contract.Span{From: from - raftBackoff, To: from}, slices.Concat(nodeFaults, hindrances)...)
+			})
+		}
 		w.Locked(func() { excused = excused || w.contested(e.Part, contract.Span{From: from, To: w.Now()}) })
 		w.Locked(func() { excused = excused || w.Deleted(queue, contract.Span{From: from, To: w.Now()}) })
 		w.Judge(contract.Upkeep, err == nil, excused, "%s %s at %v: %v", e.Part, queue, from, err)
