@@ -270,7 +270,7 @@ func (c *checker) checkRemovals(waits []wait) {
 				kept = append(kept, w.publish.ID)
 			}
 		}
-		c.judge("removed", len(kept) == 0, c.slowForAny(i.To), fmt.Sprint("a message has outlasted\n  ", i), kept...)
+		c.judge("removed", len(kept) == 0, c.slowForAny(i.To) || c.undeleted(i, Never), fmt.Sprint("a message has outlasted\n  ", i), kept...)
 	}
 }
 

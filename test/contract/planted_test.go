@@ -34,6 +34,12 @@ var tolerances = map[string]tolerance{
 		s.hold(Crash, "other", 1, either[time.Duration](planted, 19, 2))
 		s.strike(Crash, "third", 20)
 	}},
+	"a switchover returns a queue that was deleted without a leader": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.repeat(true)
+		s.strike(Crash, "other", either[time.Duration](planted, 20, 1))
+		s.strike(Delete, "own", 21)
+		s.strike(Switch, "own", 25)
+	}},
 	"a TTL rests during a rejoin": {"ttl", Traits{Type: Classic}, true, func(s *sample, planted bool) {
 		s.hold(Stop|Refill, "other", 9, 12)
 		s.Publishes[1].TTL, s.Deliveries[1].Span = time.Second, either(planted, at(13), at(14))

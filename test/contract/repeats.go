@@ -159,10 +159,19 @@ func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
 	if mayHaveBeenClassic && c.HandBacks(Span{p.From, by}) > 0 {
 		return true
 	}
+	if slices.ContainsFunc(c.own, func(i *Incident) bool { return p.From <= i.To && c.undeleted(i, by) }) {
+		return true
+	}
 	if o.Committed > 0 && o.Committed < by {
 		return c.outlived(o, by) || c.doubts(lostDisk, o.By.Node).touch(Span{o.From, by})
 	}
 	return c.takenBack(o, by)
+}
+
+// undeleted reports whether i is a deletion whose messages a switchover may have returned by that time.
+// For a standby, the primary has lost whole queues if "a queue without a leader was deleted".
+func (c *checker) undeleted(i *Incident, by time.Duration) bool {
+	return i.Effect&Delete != 0 && i.From <= by && c.troubled(i.Span) && c.During(Span{i.From, by}, Switch)
 }
 
 // HandBacks returns how often a switchover may have returned the standby's copy of a message that was
