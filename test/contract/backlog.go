@@ -32,9 +32,16 @@ func (c *checker) checkBound(b bound, waits []wait) {
 			continue
 		}
 		sum, limit := b.load(ready, p), b.limit(w.From)
+		excused = excused || sum > limit && b.blocks && c.overdueDuring(p.Span)
 		c.judge(b.rule, sum <= limit, excused, fmt.Sprintf("it had at least %d at %v, above %d", sum, w.From, limit), p.ID)
 		excused = false
 	}
+}
+
+// overdueDuring reports whether a consumer held a message beyond its lease during s. It gets no more for
+// a while, so its node returns what the queue has already sent. The queue may have given that room away.
+func (c *checker) overdueDuring(s Span) bool {
+	return slices.ContainsFunc(c.Deliveries, func(d *Delivery) bool { return d.Overlaps(s) && c.outlived(d, s.To) })
 }
 
 // load returns the weight that must be within the limit when p is confirmed. A transaction waits for

@@ -40,6 +40,14 @@ var tolerances = map[string]tolerance{
 		s.strike(Delete, "own", 21)
 		s.strike(Switch, "own", 25)
 	}},
+	"an overdue consumer's node returns what it was sent": {"length", Traits{Type: Quorum, MaxLength: 1, Overflow: BlockPublish, Lease: time.Second}, true,
+		func(s *sample, planted bool) {
+			held := s.pass(Message{ID: "c"}, 5)
+			s.Publishes[2].Span, s.Publishes[2].Serial, held.To = at(4), -1, at(either[time.Duration](planted, 9, 8)).To
+			s.pass(Message{ID: "d"}, 12)
+			s.Deliveries = append(s.Deliveries, &Delivery{Span: at(13), ID: "c", By: s.consumer, Marked: true, Outcome: Acked})
+			slices.SortStableFunc(s.Deliveries, func(a, b *Delivery) int { return int(a.From - b.From) })
+		}},
 	"a TTL rests during a rejoin": {"ttl", Traits{Type: Classic}, true, func(s *sample, planted bool) {
 		s.hold(Stop|Refill, "other", 9, 12)
 		s.Publishes[1].TTL, s.Deliveries[1].Span = time.Second, either(planted, at(13), at(14))
