@@ -111,6 +111,8 @@ type Groups struct {
 	queues map[uint64]usedQueue // by id
 	// since records since when each preferred leader has been continuously available.
 	since map[string]time.Time
+	// cutOff has the nodes whose links were lost while they were silent, and are not up again.
+	cutOff map[string]bool
 	// away records since when each member has been unreachable. Only watch uses it, on the metadata
 	// leader.
 	away map[string]time.Time
@@ -126,7 +128,7 @@ type usedQueue struct {
 // New returns Groups with no open members. Call Open to start them.
 func New(o Options) *Groups {
 	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]usedQueue{},
-		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, away: map[string]time.Time{}}
+		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, cutOff: map[string]bool{}, away: map[string]time.Time{}}
 	g.unsynced.Limit = o.MaxUnsynced
 	o.Cluster.OnSilent(g.startFailover)
 	return g

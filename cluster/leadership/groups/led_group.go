@@ -48,7 +48,7 @@ const (
 func (g *Groups) lead(p *group, r *replica.LeaderLog) {
 	t := &ledGroup{groups: g, group: p, leaderLog: r, awaited: map[string]bool{g.node: true}, all: make(chan struct{}),
 		engines: map[uint64]*engine{}, arriving: map[uint64]bool{}}
-	for _, node := range g.opts.Cluster.Reached() {
+	for _, node := range append(g.returning(), g.opts.Cluster.Reached()...) {
 		if !g.opts.Cluster.Silent(node) {
 			t.awaited[node] = true
 		}

@@ -1,12 +1,16 @@
 package groups
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/brokerd/brokerd/cluster/leadership/handle"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
 // Linked records that the link to node is up or lost. It does not block.
 func (g *Groups) Linked(node string, up bool) {
+	g.noteCutOff(node, !up && g.opts.Cluster.Silent(node))
 	if up {
 		g.announce(node)
 		g.resume(node)
@@ -33,6 +37,23 @@ func (g *Groups) Linked(node string, up bool) {
 		s.Lose(h)
 	}
 	g.startFailover(node)
+}
+
+func (g *Groups) noteCutOff(node string, is bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if delete(g.cutOff, node); is {
+		g.cutOff[node] = true
+	}
+}
+
+// returning returns the nodes that are heard again after a cut, and have no link yet. Raft can elect a
+// leader before that, and their clients may hold deliveries.
+func (g *Groups) returning() []string {
+	g.mu.Lock()
+	nodes := slices.Collect(maps.Keys(g.cutOff))
+	g.mu.Unlock()
+	return slices.DeleteFunc(nodes, func(node string) bool { return !g.opts.Cluster.Network().Heard(node) })
 }
 
 // resume re-attaches to the groups that node led when the link to it was lost. If node's own link
