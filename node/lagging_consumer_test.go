@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
@@ -48,6 +50,40 @@ func TestLaggingNodeLeavesNoConsumerBehind(t *testing.T) {
 				}
 				if n := c.described(t, 0, "jobs").GetConsumers(); n != 1 {
 					t.Errorf("the queue has %d consumers, want 1", n)
+				}
+			})
+		})
+	}
+}
+
+// TestLeaderAfterACutAwaitsAllClients ends a long cut of the former leader, which may be elected again at
+// once. A consumer on another node holds a delivery, and first tries to return to the former epoch.
+func TestLeaderAfterACutAwaitsAllClients(t *testing.T) {
+	t.Parallel()
+	for cut := 11 * time.Second; cut < 12*time.Second; cut += 250 * time.Millisecond {
+		t.Run(cut.String(), func(t *testing.T) {
+			t.Parallel()
+			testcluster.Run(t, func(t *testing.T) {
+				q := newQuorum(t)
+				held := orPanic(q.channel(t, 1).Consume("q", "", false, false, false, false, nil))
+				ch := q.channel(t, 0)
+				ch.send("", "q", nil, "held")
+				take(t, held, 1)
+				others := ch.work("q")
+				q.Nodes[2].Kill()
+				q.Isolate(q.Nodes[0])
+				ch.must(ch.Publish("", "q", false, false, amqp.Publishing{Body: []byte("later")})) // gives it the longest log
+				time.Sleep(cut)                                                                    // fake time
+				q.Heal()
+				time.Sleep(time.Minute) // likewise
+				for range 2 {
+					select {
+					case d := <-others:
+						if string(d.Body) == "held" {
+							t.Error("a message that a consumer holds was delivered to another")
+						}
+					case <-time.After(time.Second):
+					}
 				}
 			})
 		})

@@ -94,7 +94,7 @@ type Greeter interface {
 // proxy is a Leader on another node.
 type proxy interface {
 	// Abandon ends a consumer and requeues its unsettled deliveries, before any later call of Consume
-	// takes effect there. It does not block, and does nothing if the consumer has ended.
+	// takes effect there. It does not block, and does nothing unless the consumer is attached.
 	Abandon(c *queue.Consumer)
 }
 

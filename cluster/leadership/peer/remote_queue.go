@@ -215,7 +215,8 @@ func (h *remoteQueue) Cancel(c *queue.Consumer) {
 }
 
 // Abandon ends c without a round trip, and has the leader requeue its unsettled deliveries. The
-// leader does that before it attaches another consumer of this link to the queue.
+// leader does that before it attaches another consumer of this link to the queue. So a consumer whose
+// Consume has no answer yet is left to its caller: that call may wait long for an engine that has ended.
 func (h *remoteQueue) Abandon(c *queue.Consumer) {
 	s := h.on
 	if s == nil {
@@ -224,7 +225,13 @@ func (h *remoteQueue) Abandon(c *queue.Consumer) {
 	s.mu.Lock()
 	k := s.consumerOf(h, c)
 	s.mu.Unlock()
-	if k != nil {
+	if k == nil {
+		return
+	}
+	k.mu.Lock()
+	began := k.began
+	k.mu.Unlock()
+	if began {
 		k.cancelled()
 	}
 }
