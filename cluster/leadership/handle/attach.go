@@ -105,7 +105,7 @@ func (t *transition) awaitLingering() {
 }
 
 // abandonReplaced ends the replaced attachments at their leaders. Usually their engines have ended. But
-// a node whose metadata lag may have reached the engine of a later change, and returns to it.
+// a node with old metadata may have reached the engine of a later change, and returns to it.
 func (q *Queue) abandonReplaced() {
 	q.abandoning.Lock()
 	defer q.abandoning.Unlock()
