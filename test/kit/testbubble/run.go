@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 const (
@@ -32,6 +33,11 @@ const (
 // can run, Run panics with the stacks concerned. The usual remedy is a tasks.Mutex.
 func Run(t *testing.T, f func(*testing.T)) {
 	t.Helper()
+	if testwait.Race() {
+		// In Go 1.26, all timers of a bubble share one context of the race detector. Two threads that fire
+		// timers at once corrupt it, and the process ends with SIGSEGV. One thread still shows data races.
+		runtime.GOMAXPROCS(1)
+	}
 	var w watchdog
 	done := make(chan struct{})
 	defer close(done)
