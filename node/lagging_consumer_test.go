@@ -73,9 +73,9 @@ func TestLeaderAfterACutAwaitsAllClients(t *testing.T) {
 				q.Nodes[2].Kill()
 				q.Isolate(q.Nodes[0])
 				ch.must(ch.Publish("", "q", false, false, amqp.Publishing{Body: []byte("later")})) // gives it the longest log
-				time.Sleep(cut)                                                                    // fake time
+				time.Sleep(cut)                                                                    // fake time, until the links have timed out
 				q.Heal()
-				time.Sleep(time.Minute) // likewise
+				time.Sleep(time.Minute) // likewise, until a leader has begun to deliver
 				for range 2 {
 					select {
 					case d := <-others:

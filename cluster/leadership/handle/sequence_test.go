@@ -70,7 +70,7 @@ func TestLaterMessageIsNotDueEarlier(t *testing.T) {
 			both[i].Block.Append(&block.Record{Arrived: now, Deadline: now + delay, Body: []byte("body")})
 		}
 		q.Publish(&both[0])
-		time.Sleep(time.Second) // on the bubble's clock
+		time.Sleep(time.Second) // on the bubble's clock, so that the resend has a later date
 		leader := leadScripted(q)
 		q.Publish(&both[1])
 		got := leader.take()
