@@ -49,17 +49,21 @@ func (f flood) String() string {
 // leaveFree has another program take all of a volume but so many bytes.
 func leaveFree(t *testing.T, volume string, leave int64) {
 	t.Helper()
-	f, err := os.CreateTemp(volume, "foreign")
-	testmust.Succeed(t, err)
-	defer f.Close()
-	free, err := durable.FreeBytes(volume)
-	testmust.Succeed(t, err)
-	if free <= leave {
-		return
-	}
-	if err := syscall.Fallocate(int(f.Fd()), 0, 0, free-leave); !errors.Is(err, syscall.ENOSPC) {
+	testwait.Until(t, "the volume is filled", func() bool {
+		free, err := durable.FreeBytes(volume)
 		testmust.Succeed(t, err)
-	}
+		if free <= leave {
+			return true
+		}
+		f, err := os.CreateTemp(volume, "foreign")
+		testmust.Succeed(t, err)
+		defer f.Close()
+		// If another writer has taken a part meanwhile, the call fails, and on tmpfs it takes nothing.
+		if err := syscall.Fallocate(int(f.Fd()), 0, 0, free-leave); !errors.Is(err, syscall.ENOSPC) {
+			testmust.Succeed(t, err)
+		}
+		return false
+	})
 }
 
 // holdsBallast reports whether the broker has set space aside.
