@@ -17,24 +17,27 @@ type bound struct {
 
 // checkBound judges the backlog at each instant at which messages were confirmed.
 func (c *checker) checkBound(b bound, waits []wait) {
-	var ready []wait
-	excused := false
+	var ready, checked []wait // the latter lacks those that may have passed the bound
+	lapsed := false
 	for i, w := range waits {
 		p := w.publish
-		ready = slices.DeleteFunc(ready, func(o wait) bool { return o.To <= w.From })
+		over := func(o wait) bool { return o.To <= w.From }
+		ready, checked = slices.DeleteFunc(append(ready, w), over), slices.DeleteFunc(checked, over)
 		// The publisher to a deduplicating exchange waits only afterwards.
 		passes := b.lapses(p) || (b.blocks && c.EntryDeduplicates && p.By.Protocol != MQTT)
-		if !passes && w.To > w.From {
-			ready = append(ready, w)
+		if !passes && !over(w) {
+			checked = append(checked, w)
 		}
-		excused = excused || passes || c.slow(w.delivery.By, w.From)
+		lapsed = lapsed || passes
 		if i+1 < len(waits) && waits[i+1].From == w.From {
 			continue
 		}
-		sum, limit := b.load(ready, p), b.limit(w.From)
-		excused = excused || sum > limit && b.blocks && c.overdueDuring(p.Span)
-		c.judge(b.rule, sum <= limit, excused, fmt.Sprintf("it had at least %d at %v, above %d", sum, w.From, limit), p.ID)
-		excused = false
+		sum, limit := b.load(checked, p), b.limit(w.From)
+		ok := b.load(ready, p) <= limit
+		excused := sum <= limit && (lapsed || !ok) || sum > limit && b.blocks && c.overdueDuring(p.Span)
+		excused = excused || c.RealTime && c.slow(w.delivery.By, w.From)
+		c.judge(b.rule, ok, excused, fmt.Sprintf("it had at least %d at %v, above %d", sum, w.From, limit), p.ID)
+		lapsed = false
 	}
 }
 

@@ -50,8 +50,7 @@ func (h *History) CheckRetained(t *Topic) {
 			}
 		}
 		ok := slices.ContainsFunc(possible, func(c *Change) bool { return c.Value == r.Value })
-		late := r.Value == "" && h.During(r.Span, Losses|Slow) // the reader may not have waited long enough
-		h.Judge("retained", ok, late, "%s has %q on %s in %v, after\n  %s", t.Name, r.Value, r.Node, r.Span, strings.Join(texts(possible), "\n  "))
+		h.Judge("retained", ok, false, "%s has %q on %s in %v, after\n  %s", t.Name, r.Value, r.Node, r.Span, strings.Join(texts(possible), "\n  "))
 	}
 }
 

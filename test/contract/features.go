@@ -227,14 +227,19 @@ func (c *checker) checkRate() {
 	const burst = 2 // seconds
 	for _, from := range sorted(starts) {
 		metered := func(p *Publish) bool { return !c.doubts(unmetered, p.By.Node).touch(Span{from, p.To}) }
-		count, ok := 0, true
-		for _, p := range confirmed {
-			if p.From >= from && metered(p) {
+		keeps := func(counts func(*Publish) bool) bool {
+			count := 0
+			return !slices.ContainsFunc(confirmed, func(p *Publish) bool {
+				if p.From < from || !counts(p) {
+					return false
+				}
 				count++
-				ok = ok && float64(count) <= float64(c.MaxRate)*((p.To-from).Seconds()+burst)
-			}
+				return float64(count) > float64(c.MaxRate)*((p.To-from).Seconds()+burst)
+			})
 		}
-		c.judge("rate", ok, !metered(starts[from]) && ok, "publishers exceeded the rate from this message on", starts[from].ID)
+		ok := keeps(func(*Publish) bool { return true })
+		excused := (!ok || !metered(starts[from])) && keeps(metered)
+		c.judge("rate", ok, excused, "publishers exceeded the rate from this message on", starts[from].ID)
 	}
 }
 
@@ -253,7 +258,7 @@ func (c *checker) checkPace() {
 				ok = ok && float64(count) <= float64(c.DeliveryRate)*((d.From-left[i]).Seconds()+0.1)+1
 			}
 		}
-		c.judge("paced", ok, c.slow(first.By, first.From), "deliveries exceeded their rate from this message on", first.ID)
+		c.judge("paced", ok, false, "deliveries exceeded their rate from this message on", first.ID)
 	}
 }
 
@@ -270,7 +275,7 @@ func (c *checker) checkRemovals(waits []wait) {
 				kept = append(kept, w.publish.ID)
 			}
 		}
-		c.judge("removed", len(kept) == 0, c.slowForAny(i.To) || c.undeleted(i, Never), fmt.Sprint("a message has outlasted\n  ", i), kept...)
+		c.judge("removed", len(kept) == 0, c.undeleted(i, Never), fmt.Sprint("a message has outlasted\n  ", i), kept...)
 	}
 }
 

@@ -144,7 +144,7 @@ func (c *checker) checkBackup() {
 		}
 		settled := slices.ContainsFunc(got, func(d *Delivery) bool { return d.To <= c.Backup.To })
 		if c.Type == Stream || !settled && c.dead[id] == nil && len(got) > 0 && got[len(got)-1].From > c.Backup.To {
-			c.judge("backup", restored[id] != nil, p.Transient && !c.replicated(c.Backup.To), fmt.Sprintf("the backup of %v lacks a message", c.Backup), id)
+			c.judge("backup", restored[id] != nil, false, fmt.Sprintf("the backup of %v lacks a message", c.Backup), id)
 		}
 	}
 }

@@ -14,13 +14,6 @@ func (c *checker) slow(conn *Connection, t time.Duration) bool {
 	return c.doubts(slowDelivery, conn.Node).touch(Span{t, t + travelTime})
 }
 
-// slowForAny is slow for all consumers of that time.
-func (c *checker) slowForAny(t time.Duration) bool {
-	return slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
-		return conn.Prefetch > 0 && !conn.Aside && conn.Overlaps(Span{t, t}) && c.slow(conn, t)
-	})
-}
-
 // left returns the earliest time at which d can have left its queue.
 func (c *checker) left(d *Delivery) time.Duration {
 	t := c.reachedNode(d) - travelTime
