@@ -129,6 +129,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.Features.StoresAnnotations = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	o.Features.CountsLikeRabbitMQ = b.LikeRabbitMQ
 	o.Features.Isolates = func() bool { return b.Adopted(upgrade.LoneAttempts) }
+	if q.AutoDelete {
+		o.Features.AwaitsReturning = b.servesReturning
+	}
 	if q.Group != 0 {
 		o.Features.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
 	}

@@ -106,6 +106,13 @@ func (cs *consumers) inDoubt(c *Consumer) bool {
 	return cs.q.opts.Host.InDoubt != nil && cs.q.opts.Host.InDoubt()
 }
 
+// leftUnnoticed reports whether c may have left its auto-delete queue during an outage that has just
+// ended. The news comes late, and the client may already be repeating its set-up on another node.
+func (cs *consumers) leftUnnoticed(c *Consumer) bool {
+	awaits := cs.q.opts.Features.AwaitsReturning
+	return awaits != nil && cs.q.inOutage() && cs.inDoubt(c) && awaits()
+}
+
 // refuse returns the error for a consumer that exclusive use keeps out.
 func (cs *consumers) refuse() error {
 	present := func(c *Consumer) bool { return !cs.inDoubt(c) }

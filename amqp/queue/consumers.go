@@ -176,7 +176,7 @@ func (cs *consumers) cancel(c *Consumer) {
 	} else if cs.outranked {
 		cs.review()
 	}
-	if c.Lost.Load() || cs.q.lockedOut() {
+	if c.Lost.Load() || cs.q.lockedOut() || cs.leftUnnoticed(c) {
 		cs.awaitReturn(1)
 	}
 	if c.unacked > 0 && !c.Tracked {

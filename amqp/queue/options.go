@@ -148,6 +148,9 @@ type Features struct {
 	// Isolates reports whether a message that keeps losing its consumers is delivered alone
 	// (isolation.go). Nil means no. It must not block.
 	Isolates func() bool
+	// AwaitsReturning reports whether an auto-delete queue waits for a consumer whose end it learns of
+	// after an outage. It is nil for other queues. It must not block.
+	AwaitsReturning func() bool
 	// Lingers reports whether writes that no client awaits may wait. Nil means no. It must not block.
 	Lingers func() bool
 }

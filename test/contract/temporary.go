@@ -107,7 +107,8 @@ func (h *History) mayLinger(t *Temporary, last *Use, s *Sighting) bool {
 	lately := Span{s.From - returnTime, s.To}
 	switch t.Lifetime {
 	case AutoDelete: // it waits for the consumers that it had before a fault or a move
-		lately.From = max(lately.From, t.Uses[0].Begin.From)
+		// A consumer that leaves within returnTime after the fault is awaited for as long again.
+		lately.From = max(lately.From-returnTime, t.Uses[0].Begin.From)
 		if h.Troubled(lately) || h.movedOnRequest(t.VHost+"/"+t.Name, lately) {
 			return true
 		}

@@ -136,6 +136,7 @@ func TestClientReturnsElsewhere(t *testing.T) {
 	const s = time.Second
 	// The times count from the cut. noticed is when the node learns that its clients have left.
 	for name, c := range map[string]struct{ noticed, returns, healed time.Duration }{
+		"4 s, which the links outlast":    {2500 * time.Millisecond, 3 * s, 4 * s},
 		"5 s":                             {3 * s, 4 * s, 5 * s},
 		"8 s, and the clients come later": {6 * s, 11 * s, 8 * s},
 		"20 s":                            {6 * s, 11 * s, 20 * s},
