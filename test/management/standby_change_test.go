@@ -76,15 +76,20 @@ func promoteAfter(t *testing.T, release meta.Release, step int) (whole bool) {
 	a.apply(slices.Concat(both, limitWithRoute, []string{"bind shop green order", "fanout retyped", "bind retyped blue"})...)
 	lost := b.loseAfter(step, a)
 	between(a, b, (*testnet.Proxy).Mend)
+	finished := false
 	select {
 	case <-lost:
-	case <-time.After(time.Minute):
-		t.Fatal("the standby has stopped short of the new definitions")
+	case <-time.After(time.Minute): // changes that are applied together count as one step
+		finished = true
+		between(a, b, (*testnet.Proxy).Cut)
 	}
 	b.promote()
 
 	got := b.export()
-	if whole = got == a.export(); !whole && got != old && release == meta.NewestRelease {
+	if whole = got == a.export(); !whole && finished {
+		t.Fatalf("the standby has stopped short of the new definitions: %s", got)
+	}
+	if !whole && got != old && release == meta.NewestRelease {
 		t.Errorf("the promoted standby has a part of the change: %s", got)
 	}
 	b.put("orders", "4") // a limit acts with the next message
