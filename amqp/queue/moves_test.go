@@ -119,6 +119,8 @@ type moves struct {
 	movers   []*mover
 	fresh    map[[2]uint64]uint64 // next offset not delivered by queue and subqueue
 	failures []string
+
+	committing bool // the log commits by itself, so an op may be about to complete
 }
 
 type mover struct {
@@ -277,6 +279,8 @@ func (w *moves) doTransfer(t *rapid.T) {
 	w.last++
 	old, id := w.q[i], w.last
 	defer keepCommitting(w.log)()
+	w.committing = true
+	defer func() { w.committing = false }()
 	a, d := NewIncomingQueue(w.log, id, true, nil), old.StartHandoff()
 	for range copies {
 		if err := d.Send(t.Context(), a.Put); err != nil {
@@ -347,7 +351,7 @@ func (w *moves) check() {
 	w.rest()
 	var stalled, marking, dropping, leaving bool
 	for _, q := range w.q {
-		if left := leftAtRest(q, &w.log.scriptLog); left != nil {
+		if left := leftAtRest(q, &w.log.scriptLog); left != nil && !w.committing {
 			w.t.Fatalf("left at rest: %v", left)
 		}
 		q.call(func() {

@@ -79,6 +79,7 @@ type clusterMessage struct {
 	settled, gone, over bool
 	safe, refused       bool  // its publisher was told so
 	due                 int64 // it was returned, and waits until then
+	lent                int64 // what due was before a claim; it holds again if the message never reaches the client
 }
 
 // clusterNode is a node with clients.
@@ -305,7 +306,7 @@ func (c *clusterClient) take(p Piece) {
 		if !p.Redelivered || w.draining && !w.o.Settings.RequeueToBack {
 			w.last[key] = id
 		}
-		m.offset, m.before, m.seen, m.holder, m.settled = off, m.seen, true, c, false
+		m.offset, m.before, m.seen, m.holder, m.settled, m.lent = off, m.seen, true, c, false, 0
 		c.held = append(c.held, m)
 	}
 }
@@ -389,7 +390,7 @@ func (w *cluster) settle(c *clusterClient, list []*clusterMessage, outcome Outco
 		case Ack, Drop:
 			m.settled, m.gone = true, true
 		case Return:
-			m.seen = m.before
+			m.seen, m.due = m.before, m.lent
 			if key := fmt.Sprint(m.node.number, m.sub); !m.seen {
 				w.last[key] = min(w.last[key], m.id-1)
 			}
@@ -523,7 +524,7 @@ func (n *clusterNode) attach() {
 		kept := next.held[:0:0]
 		for _, m := range next.held {
 			if m.holder == nil && !m.gone {
-				m.holder, m.due = next, 0
+				m.holder, m.due, m.lent = next, 0, m.due
 				kept = append(kept, m)
 			}
 		}
