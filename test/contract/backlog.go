@@ -34,7 +34,8 @@ func (c *checker) checkBound(b bound, waits []wait) {
 		}
 		sum, limit := b.load(checked, p), b.limit(w.From)
 		ok := b.load(ready, p) <= limit
-		excused := sum <= limit && (lapsed || !ok) || sum > limit && b.blocks && c.overdueDuring(p.Span)
+		// An earlier transaction may have exceeded the limit, and then only a lapse lets a message pass.
+		excused := lapsed || !ok && (sum <= limit || b.blocks && c.overdueDuring(p.Span))
 		excused = excused || c.RealTime && c.slow(w.delivery.By, w.From)
 		c.judge(b.rule, ok, excused, fmt.Sprintf("it had at least %d at %v, above %d", sum, w.From, limit), p.ID)
 		lapsed = false
