@@ -126,7 +126,7 @@ func (cs *consumers) refuse() error {
 }
 
 // returnTime is how long an auto-delete queue waits for lost consumers, unless a node is awaited.
-var returnTime = 10 * time.Second
+const returnTime = 10 * time.Second
 
 // untold stands for the number of missing consumers if the engine cannot know it.
 const untold = math.MaxInt32

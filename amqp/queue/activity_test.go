@@ -8,7 +8,6 @@ import (
 // TestActivity follows who gets the messages of a queue, by the activities of the consumers and by
 // the tag that the queue names.
 func TestActivity(t *testing.T) {
-	handoverTime = 0
 	names := map[Activity]string{Up: "up", SingleActive: "single_active", Waiting: "waiting"}
 	for _, c := range []struct {
 		name string

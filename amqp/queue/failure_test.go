@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -169,9 +169,9 @@ func (l *quickLog) DropQueue(uint64)                        {}
 
 // A deletion that fails before the barrier behind it is submitted counts for that, and the next
 // purge has it done although nothing is left.
-func TestPurgeFailsAtOnce(t *testing.T) {
-	defer func(d time.Duration) { retryDelay = d }(retryDelay)
-	retryDelay = time.Hour
+func TestPurgeFailsAtOnce(t *testing.T) { synctest.Test(t, purgeFailsAtOnce) }
+
+func purgeFailsAtOnce(t *testing.T) {
 	l := &quickLog{fail: refuseKind(block.OpDelete, 0)}
 	q := New(Options{ID: 1, Durable: true, Log: l})
 	publish(q, 1, 4, 16, true)

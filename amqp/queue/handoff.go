@@ -48,7 +48,7 @@ type Handoff struct {
 var ErrMoving = errors.New("queue is on its way to another node")
 
 // quietTime bounds the wait for targets to store dead letters.
-var quietTime = 5 * time.Second
+const quietTime = 5 * time.Second
 
 // errLetters means that the queue cannot move while it holds undeliverable dead letters.
 var errLetters = errors.New("its dead letters wait for queues that cannot be reached, or take none")

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"pgregory.net/rapid"
 
@@ -177,7 +177,9 @@ func TestHandoffs(t *testing.T) {
 }
 
 // TestHandoffWaitsForDeadLetters does not move a queue whose dead letters are not safe.
-func TestHandoffWaitsForDeadLetters(t *testing.T) {
+func TestHandoffWaitsForDeadLetters(t *testing.T) { synctest.Test(t, handoffWaitsForDeadLetters) }
+
+func handoffWaitsForDeadLetters(t *testing.T) {
 	var letters *DeadLetterBatch
 	o := Options{ID: 1, Log: newScriptLog(), Router: Router{DeadLetter: func(l *DeadLetterBatch) { letters = l }}, Settings: NoSettings}
 	o.Settings.DeadLetters = true
@@ -189,8 +191,6 @@ func TestHandoffWaitsForDeadLetters(t *testing.T) {
 	}
 	q.Settle(&Settlement{Outcome: Drop, Ranges: []Range{{p.First, p.First}}})
 	settled(q)
-	defer func(d time.Duration) { quietTime = d }(quietTime)
-	quietTime = time.Millisecond
 	d := q.StartHandoff()
 	if err := d.Pause(t.Context()); err == nil {
 		t.Fatal("departed with a dead letter under way")
@@ -200,7 +200,6 @@ func TestHandoffWaitsForDeadLetters(t *testing.T) {
 		t.Fatalf("letters %+v", letters)
 	}
 	letters.Done()
-	quietTime = time.Minute
 	d = q.StartHandoff()
 	if err := d.Pause(t.Context()); err != nil {
 		t.Fatal(err)

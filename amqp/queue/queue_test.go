@@ -495,30 +495,19 @@ func TestReturnIsLate(t *testing.T) {
 // TestLostConsumers is about an auto-delete queue that loses its last consumer with a link: it
 // waits for a while, in case that comes back.
 func TestLostConsumers(t *testing.T) {
-	defer func(d time.Duration) { returnTime = d }(returnTime)
-	unused := make(chan struct{}, 1)
-	consume := func(patience time.Duration) (*Queue, *Consumer) {
-		returnTime = patience
-		q := New(Options{ID: 1, Log: newScriptLog(), AutoDelete: true, Events: Events{OnUnused: func() { unused <- struct{}{} }}})
-		c := consume(t, q, newSink())
-		return q, c
+	for lost, want := range map[bool]time.Duration{true: returnTime, false: 0} {
+		var unused chan struct{}
+		onFakeTime(t, func(o *Options) {
+			unused = make(chan struct{}, 1)
+			o.AutoDelete, o.Events.OnUnused = true, func() { unused <- struct{}{} }
+		}, func(t *testing.T, q *Queue) {
+			c, began := consume(t, q, newSink()), time.Now()
+			c.Lost.Store(lost)
+			q.Cancel(c)
+			<-unused
+			expectSame(t, "the wait", time.Since(began), want)
+		})
 	}
-	q, c := consume(time.Hour)
-	c.Lost.Store(true)
-	q.Cancel(c)
-	settled(q)
-	select {
-	case <-unused:
-		t.Error("unused as soon as the consumer was lost")
-	default:
-	}
-	q, c = consume(time.Millisecond)
-	c.Lost.Store(true)
-	q.Cancel(c)
-	<-unused // when it does not come back
-	q, c = consume(time.Hour)
-	q.Cancel(c)
-	<-unused // at once when it was cancelled
 }
 
 // TestReturnBehindSeen returns messages that a consumer has not seen, one of which others had seen
