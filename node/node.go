@@ -247,7 +247,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		BeforeQueues: n.startup.learnRole,
 		Meta: meta.Options{
 			Dir:             metadataDir(n.dir.Path()),
-			HistoryBytes:    cfg.Memory.Limit / 64,
+			HistoryBytes:    cmp.Or(cfg.Machine.ShortLogs.History, cfg.Memory.Limit/64),
 			DefaultVHost:    cfg.DefaultVHost,
 			DefaultUser:     cfg.DefaultUser,
 			DefaultPassword: cfg.DefaultPass,

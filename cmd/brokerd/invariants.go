@@ -14,6 +14,6 @@ func init() {
 	invariant.Checking = true
 	if os.Getenv(machine.ShortLogsVariable) == "true" {
 		thisMachine = machine.Machine{JournalFileSize: 4 << 20,
-			ShortLogs: machine.ShortLogs{Commands: 200, Keep: 4 << 20, Segment: 1 << 20, Cache: 1 << 20, Unfilled: true}}
+			ShortLogs: machine.ShortLogs{Commands: 200, History: 512 << 10, Keep: 4 << 20, Segment: 1 << 20, Cache: 1 << 20, Unfilled: true}}
 	}
 }

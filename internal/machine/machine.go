@@ -62,6 +62,7 @@ type Machine struct {
 // short absence. Only tests set it. The zero value of each field means the default.
 type ShortLogs struct {
 	Commands int   // of the metadata between two snapshots
+	History  int64 // meta.Options.HistoryBytes
 	Keep     int64 // replica.Options.KeepLog
 	Segment  int64 // replica.Options.SegmentSize
 	Cache    int64 // journal.Options.Cache
