@@ -120,6 +120,7 @@ func (w *world) checkBindings() {
 	w.require("metadata", err)
 	for _, c := range w.bindings {
 		there := slices.ContainsFunc(r.GetBindings(), func(b *adminv1.Binding) bool { return b.GetRoutingKey() == c.key })
-		w.Judge("metadata", there == c.bound, w.Promotion.MayLack(c.node, c.answered), "the last change of the binding %s is lost", c.key)
+		w.Judge("metadata", there == c.bound, w.Promotion.MayLack(c.node, c.answered),
+			"the last change of the binding %s is lost: %s has answered at %v that it is bound: %t", c.key, c.node, c.answered, c.bound)
 	}
 }
