@@ -32,10 +32,11 @@ func (w *world) changeBindings() {
 	for rng := w.random(binderVHost); pause(w.publishing, upTo(rng, 2*time.Second)); {
 		p, n := probe{fmt.Sprint(w.Now()), rng.IntN(2) == 0}, pick(rng, w.members()...)
 		all.Go(func() { // a node without a majority takes long to refuse
+			asked := w.Now()
 			if w.changeBinding(n, p) != nil {
 				return
 			}
-			w.Locked(func() { w.bindings = append(w.bindings, bindingChange{p, n.Name, w.Now()}) })
+			w.Locked(func() { w.bindings = append(w.bindings, bindingChange{p, n.Name, asked, w.Now()}) })
 			for _, c := range probes {
 				select {
 				case c <- p:
@@ -53,8 +54,8 @@ type probe struct {
 
 type bindingChange struct {
 	probe
-	node     string
-	answered time.Duration
+	node            string
+	asked, answered time.Duration
 }
 
 func (w *world) changeBinding(n *testcluster.Node, p probe) error {
@@ -120,7 +121,9 @@ func (w *world) checkBindings() {
 	w.require("metadata", err)
 	for _, c := range w.bindings {
 		there := slices.ContainsFunc(r.GetBindings(), func(b *adminv1.Binding) bool { return b.GetRoutingKey() == c.key })
-		w.Judge("metadata", there == c.bound, w.Promotion.MayLack(c.node, c.answered),
+		// The answer to a change that the former primary took in time may arrive after its end.
+		mayLack := w.Promotion.MayLack(c.node, c.asked) || w.Promotion.MayLack(c.node, c.answered)
+		w.Judge("metadata", there == c.bound, mayLack,
 			"the last change of the binding %s is lost: %s has answered at %v that it is bound: %t", c.key, c.node, c.answered, c.bound)
 	}
 }
