@@ -41,6 +41,9 @@ func TestBooksOutliveTheEngine(t *testing.T) {
 		j.add(3)
 		j.settleHead(Ack)
 		j.settleHead(Drop)
+		if j.opts.Replicated { // a leader that steps down leaves uncommitted losses to the next
+			j.log.flush(j.q)
+		}
 		step()
 		want.In, want.Present = want.In+3, want.Present+1
 		want.Left[ExitConsumed]++
