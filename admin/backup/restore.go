@@ -151,10 +151,7 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 		}
 		if q.Messages > 0 || q.Stream != nil || len(q.Keys) > 0 || q.UndoGuard > 0 {
 			before := r.progress
-			err := r.queue(ctx, q)
-			if err == nil && len(q.Keys) > 0 {
-				err = r.keys(ctx, q)
-			}
+			err := r.fillQueue(ctx, q)
 			if status.Code(err) == codes.NotFound { // expired or deleted
 				r.progress = before
 				r.progress.Total -= countQueue(q.Name)
@@ -170,6 +167,25 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 		r.tell()
 		return nil
 	})
+}
+
+// fillQueue restores the messages and the keys of q. Each attempt starts a frozen queue anew, so it
+// tries again if that queue changes its leader meanwhile.
+func (r *restoration) fillQueue(ctx context.Context, q *Queue) error {
+	before := r.progress
+	attempt := func() (int64, error) {
+		r.progress = before
+		err := r.queue(ctx, q)
+		if err == nil && len(q.Keys) > 0 {
+			err = r.keys(ctx, q)
+		}
+		return r.progress.Bytes - before.Bytes, err
+	}
+	if r.frozen {
+		return retry(ctx, moveTime, r.opts.Warn, attempt)
+	}
+	_, err := attempt()
+	return err
 }
 
 // pause pauses q if it was saved so. A cluster in use has the later state of its own queues.
@@ -393,25 +409,30 @@ func (r *restoration) request(q *Queue) *adminv1.RestoreQueueRequest {
 	return first
 }
 
-// open opens a stream to a queue. It first probes with empty ones until the queue has a leader.
-func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingClient[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse], error) {
-	first := r.request(q)
-	client := adminv1.NewBackupServiceClient(r.conn)
-	err := retry(ctx, moveTime, r.opts.Warn, func() (int64, error) {
-		empty, err := client.RestoreQueue(ctx)
+// awaitLeader restores nothing to q until that succeeds.
+func (r *restoration) awaitLeader(ctx context.Context, q *Queue) error {
+	return retry(ctx, moveTime, r.opts.Warn, func() (int64, error) {
+		empty, err := adminv1.NewBackupServiceClient(r.conn).RestoreQueue(ctx)
 		if err != nil {
 			return 0, err
 		}
-		if err := empty.Send(first); err != nil && !errors.Is(err, io.EOF) {
+		if err := empty.Send(r.request(q)); err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
 		}
 		_, err = empty.CloseAndRecv()
 		return 0, err
 	})
-	if err != nil {
-		return nil, err
+}
+
+// open opens a stream to a queue. Unless that is frozen, it gets one attempt, which waits for its leader.
+func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingClient[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse], error) {
+	if !r.frozen {
+		if err := r.awaitLeader(ctx, q); err != nil {
+			return nil, err
+		}
 	}
-	stream, err := client.RestoreQueue(ctx)
+	first := r.request(q)
+	stream, err := adminv1.NewBackupServiceClient(r.conn).RestoreQueue(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -420,7 +441,10 @@ func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingC
 	if r.queueAs != "" {
 		first.Source = r.source
 	}
-	return stream, stream.Send(first)
+	if err := stream.Send(first); err != nil && !errors.Is(err, io.EOF) { // after io.EOF, CloseAndRecv returns the cause
+		return nil, err
+	}
+	return stream, nil
 }
 
 // sending buffers the messages for one queue.

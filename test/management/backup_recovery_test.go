@@ -179,3 +179,31 @@ func TestOvertakenRestoreRepeatsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreOutlastsAChangeOfLeader(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startSite(t, 1), startSite(t, 3)
+		a.declare("q", "quorum", nil)
+		var bodies []string
+		for i := range 8 { // several parts
+			bodies = append(bodies, strings.Repeat(fmt.Sprint(i), 200<<10))
+			a.put("q", bodies[i])
+		}
+		saved, moved := a.backUp(backup.CreateOptions{}), false
+		done, err := saved.Restore(b.ctx, b.admin, backup.RestoreOptions{Progress: func(p backup.Progress) {
+			if p.Messages < 4 || moved {
+				return
+			}
+			moved = true
+			settle()
+			for _, n := range b.Nodes[:2] { // one of them does not lead
+				b.ok(b.admin.TransferLeadership(b.ctx, &adminv1.TransferLeadershipRequest{Vhost: "/", Name: "q", Node: n.Name}))
+			}
+		}})
+		b.must(err)
+		if !moved || done.Messages != 8 {
+			t.Errorf("the leader has changed: %v; the restore counts %d messages, want 8", moved, done.Messages)
+		}
+		b.expect("q", bodies...)
+	})
+}
