@@ -97,22 +97,32 @@ func (a *Access) placementOf(q *meta.Queue, args wire.Table, leader string) plac
 // replicaGroup returns the ID of a Raft group that matches p, creating one if necessary.
 func (a *Access) replicaGroup(p placement) (uint64, error) {
 	s := a.State()
-	zones, crowded := s.Zones(), false
+	zones := s.Zones()
+	declare := meta.DeclareReplicaGroup{Preferred: p.leader, Size: p.size, Streams: p.streams}
 	for g := range s.ReplicaGroups() {
 		if g.Preferred != p.leader || g.Size != p.size || g.Streams != p.streams {
 			continue
 		}
-		if e := zones.Exposure(g.Members); e == 0 || e <= zones.Exposure(s.ReplicaMembers(p.leader, p.size)) {
+		if mayLackVoters(s, g) && s.Knows(meta.FeatureStreams) {
+			declare.Except = g.ID
+		} else if e := zones.Exposure(g.Members); e == 0 || e <= zones.Exposure(s.ReplicaMembers(p.leader, p.size)) {
 			return g.ID, nil
 		}
-		crowded = true
+		declare.Exact = true
 	}
-	r, err := a.propose(meta.DeclareReplicaGroup{Members: s.ReplicaMembers(p.leader, p.size), Preferred: p.leader, Size: p.size,
-		Streams: p.streams, Exact: crowded})
+	declare.Members = s.ReplicaMembers(p.leader, p.size)
+	r, err := a.propose(declare)
 	if err != nil {
 		return 0, err
 	}
 	return r.Group.ID, nil
+}
+
+// mayLackVoters reports whether g began with a smaller majority than it is due. It confirms with
+// that majority until its later members have caught up, which the metadata does not record.
+func mayLackVoters(s *meta.State, g *meta.ReplicaGroup) bool {
+	founders := len(g.Founders)
+	return founders > 0 && founders/2 < g.Size/2 && founders/2 < len(s.DueMembers(g))/2
 }
 
 // proposeReplicated sets *group and calls propose. It retries with another group if the removal of

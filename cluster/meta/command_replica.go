@@ -15,7 +15,7 @@ type DeclareReplicaGroup struct {
 	Size      int
 	Streams   bool
 	Exact     bool
-	// Except names a group of streams that does not count as existing, or is 0. It needs Exact.
+	// Except names a group that does not count as existing, or is 0. It needs Exact.
 	Except uint64
 }
 

@@ -244,7 +244,7 @@ func versionOf(c Command) uint32 {
 	case DeclareReplicaGroup:
 		n.always(FeatureReplicas)
 		n.when(c.Exact, FeatureRegrouping)
-		n.when(c.Streams, FeatureStreams)
+		n.when(c.Streams || c.Except != 0, FeatureStreams)
 	case ChangeReplicaGroup:
 		n.always(FeatureReplicas)
 		n.when(c.Size != 0 || c.Preferred != "", FeatureResizing)
