@@ -87,7 +87,11 @@ func (h *History) CheckDeployed(d *Deployed) {
 	for _, p := range d.Publishes {
 		found := reached[p.ID]
 		// "A node that is cut off cannot learn of changes, and continues with what it has."
-		topologies, between := h.possible(d, p.Span, Isolate|Cut)
+		cutsOff := Isolate | Cut
+		if h.During(p.Span, Losses&^Reset) { // a reset may then break a node's last link
+			cutsOff |= Reset
+		}
+		topologies, between := h.possible(d, p.Span, cutsOff)
 		explained := slices.ContainsFunc(topologies, func(t *Topology) bool { return d.explains(t, p, found) })
 		var routes strings.Builder
 		for _, t := range topologies {

@@ -12,13 +12,14 @@ func TestDeployedRules(t *testing.T) {
 	const before, during, after = 5 * time.Second, 10500 * time.Millisecond, 15 * time.Second
 	isolation := &Incident{Span: Span{8 * time.Second, 20 * time.Second}, Effect: Isolate}
 	crash := &Incident{Span: isolation.Span, Effect: Crash}
+	reset := &Incident{Span: Span{during, during}, Effect: Reset}
 	for name, c := range map[string]struct {
 		at          time.Duration
 		found       []string
 		export      []string
 		stepwise    bool
 		unconfirmed bool
-		incident    *Incident
+		incidents   []*Incident
 		removed     map[string]time.Duration
 		breaks      string
 	}{
@@ -29,9 +30,11 @@ func TestDeployedRules(t *testing.T) {
 		"neither":                      {at: during, breaks: "deployed"},
 		"the new ones too early":       {at: before, found: []string{"c"}, breaks: "one topology"},
 		"the old ones too late":        {at: after, found: []string{"a", "b"}, breaks: "one topology"},
-		"the old ones when cut off":    {at: after, found: []string{"a", "b"}, incident: isolation},
-		"the old ones after a crash":   {at: after, found: []string{"a", "b"}, incident: crash, breaks: "one topology"},
-		"both when cut off":            {at: after, found: []string{"a", "c"}, incident: isolation, breaks: "one topology"},
+		"the old ones when cut off":    {at: after, found: []string{"a", "b"}, incidents: []*Incident{isolation}},
+		"the old ones after a crash":   {at: after, found: []string{"a", "b"}, incidents: []*Incident{crash}, breaks: "one topology"},
+		"the old ones after a reset":   {at: after, found: []string{"a", "b"}, incidents: []*Incident{reset}, breaks: "one topology"},
+		"a reset of the last link":     {at: after, found: []string{"a", "b"}, incidents: []*Incident{crash, reset}},
+		"both when cut off":            {at: after, found: []string{"a", "c"}, incidents: []*Incident{isolation}, breaks: "one topology"},
 		"half without a confirm":       {at: during, found: []string{"a"}, unconfirmed: true},
 		"both without a confirm":       {at: during, found: []string{"a", "c"}, unconfirmed: true, breaks: "one topology"},
 		"both in steps":                {at: during, found: []string{"a", "c"}, export: []string{"new", "old"}, stepwise: true},
@@ -39,7 +42,7 @@ func TestDeployedRules(t *testing.T) {
 		"both after the steps":         {at: after, found: []string{"a", "c"}, stepwise: true, breaks: "one topology"},
 		"gone with its queue":          {at: during, found: []string{"a"}, removed: map[string]time.Duration{"b": 9 * time.Second}},
 		"gone before its queue":        {at: before, found: []string{"a"}, removed: map[string]time.Duration{"b": 9 * time.Second}, breaks: "one topology"},
-		"half a file after a crash":    {at: during, found: []string{"c"}, export: []string{"new", "old"}, incident: crash, breaks: "whole file"},
+		"half a file after a crash":    {at: during, found: []string{"c"}, export: []string{"new", "old"}, incidents: []*Incident{crash}, breaks: "whole file"},
 		"an answered file is gone":     {at: after, found: []string{"c"}, export: []string{"old"}, breaks: "whole file"},
 		"the steps have left an error": {at: after, found: []string{"c"}, export: []string{"new", "old"}, stepwise: true, breaks: "whole file"},
 	} {
@@ -59,10 +62,7 @@ func TestDeployedRules(t *testing.T) {
 		if c.export != nil {
 			d.Exports = []*Export{{Span: span, Objects: c.export}}
 		}
-		var h History
-		if c.incident != nil {
-			h.Incidents = []*Incident{c.incident}
-		}
+		h := History{Incidents: c.incidents}
 		h.CheckDeployed(d)
 		var broken []string
 		for _, v := range h.Violations {
