@@ -36,16 +36,18 @@ type deployer struct {
 	*visitor
 	contract.Deployed
 	// owns is whether it uses an owner and alters arguments, once no upgrade is unfinished.
-	owns   bool
-	files  []*topology
-	bursts []chan struct{}        // each starts a burst of a publisher
-	ready  chan *testcluster.Node // a fault that receives from it sets off a request through that node
+	owns     bool
+	files    []*topology
+	suffixes []string               // of the names in each file
+	bursts   []chan struct{}        // each starts a burst of a publisher
+	ready    chan *testcluster.Node // a fault that receives from it sets off a request through that node
 }
 
 func (w *world) deployedFiles(p part) workload {
 	d := &deployer{visitor: w.newVisitor(p, "deployer"), ready: make(chan *testcluster.Node)}
 	d.Deliveries, d.Removed = map[string]*[]*contract.Delivery{}, map[string]time.Duration{}
 	d.owns = d.rng.IntN(4) > 0 || w.Hidden[d.vhost] == p
+	d.suffixes = awkwardSuffixes(w.random(p, "names"))
 	w.deployer = d
 	return workload{start: d.start, finish: d.finish, check: d.check}
 }
@@ -163,7 +165,7 @@ func (d *deployer) deploy() error {
 		last = d.files[len(d.files)-1]
 	}
 	// An owner would make an upgraded cluster write the newest formats.
-	t := randomTopology(d.rng, last, d.owns && (d.From == 0 || d.finishedUpgrade()))
+	t := randomTopology(d.rng, last, d.suffixes[len(d.files)], d.owns && (d.From == 0 || d.finishedUpgrade()))
 	if last != nil && d.plans(convert) {
 		t.omitTypes() // the former type of a converted queue is a conflict
 	}
@@ -265,7 +267,7 @@ func (d *deployer) attempt(t *topology, n *testcluster.Node) error {
 	if d.Hidden[d.vhost] == topologyFiles && t.number > 0 {
 		request = d.applyInParts(t, n, request)
 	}
-	err = d.Record(contract.Incident{Name: "apply", Nodes: []string{n.Name}, Detail: fmt.Sprint(t.own(markPrefix), " ", t.limits)},
+	err = d.Record(contract.Incident{Name: "apply", Nodes: []string{n.Name}, Detail: fmt.Sprintf("%q %v", t.own(markPrefix), t.limits)},
 		func() error { return failure(d.apply(n, request)) })
 	if err == nil {
 		d.Locked(func() { t.To = d.Now() })
@@ -319,8 +321,8 @@ func (d *deployer) finish() {
 		d.Judge("length", err == nil, false, "queue %s: %v", queue, err)
 	}
 	for _, queue := range sorted(last.queues) {
-		if source, ok := strings.CutPrefix(queue, lettersPrefix); ok {
-			d.consume(queue, source[:strings.LastIndexByte(source, '-')])
+		if i := slices.IndexFunc(cappedQueues, func(source string) bool { return strings.HasPrefix(queue, lettersPrefix+source) }); i >= 0 {
+			d.consume(queue, cappedQueues[i])
 		} else if !slices.Contains(workQueues, queue) {
 			d.consume(queue, queue)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/test/contract"
+	"github.com/brokerd/brokerd/test/kit/testawkward"
 )
 
 // The objects of the topology files. Publishers use only the front exchange.
@@ -37,6 +38,7 @@ var (
 type topology struct {
 	contract.Topology
 	number  int
+	suffix  string // of the names that no other file has
 	file    definitions
 	queues  map[string]part // their types
 	limits  map[string]int  // of the capped queues, or 0
@@ -44,9 +46,15 @@ type topology struct {
 	managed bool // it is applied with an owner, and may alter arguments
 }
 
+// awkwardSuffixes returns a suffix for each file. All fit behind a prefix, and into JSON.
+func awkwardSuffixes(rng *rand.Rand) []string {
+	short := func(name string) bool { return len(name) < 100 }
+	return testawkward.New(rng).Names(maxFiles, testawkward.UTF8, testawkward.Without("\r\n"), short) // a declaration strips line ends
+}
+
 // randomTopology returns a file to follow last, which is nil for the first.
-func randomTopology(rng *rand.Rand, last *topology, managed bool) *topology {
-	t := &topology{file: definitions{}, queues: map[string]part{}, limits: map[string]int{}, managed: managed}
+func randomTopology(rng *rand.Rand, last *topology, suffix string, managed bool) *topology {
+	t := &topology{suffix: suffix, file: definitions{}, queues: map[string]part{}, limits: map[string]int{}, managed: managed}
 	t.Routes = map[string][]string{}
 	if last == nil {
 		last = &topology{number: -1}
@@ -146,7 +154,7 @@ func (t *topology) omitTypes() {
 }
 
 // own returns a name that no earlier file has.
-func (t *topology) own(prefix string) string { return fmt.Sprint(prefix, t.number) }
+func (t *topology) own(prefix string) string { return prefix + t.suffix }
 
 func (t *topology) add(section string, o object) { t.file[section] = append(t.file[section], o) }
 
