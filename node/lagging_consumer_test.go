@@ -65,7 +65,9 @@ func TestLeaderAfterACutAwaitsAllClients(t *testing.T) {
 			t.Parallel()
 			testcluster.Run(t, func(t *testing.T) {
 				q := newQuorum(t)
-				held := orPanic(q.channel(t, 1).Consume("q", "", false, false, false, false, nil))
+				holder := q.channel(t, 1)
+				holder.must(holder.Qos(1, 0, false))
+				held := holder.work("q")
 				ch := q.channel(t, 0)
 				ch.send("", "q", nil, "held")
 				take(t, held, 1)
@@ -76,13 +78,16 @@ func TestLeaderAfterACutAwaitsAllClients(t *testing.T) {
 				time.Sleep(cut)                                                                    // fake time, until the links have timed out
 				q.Heal()
 				time.Sleep(time.Minute) // likewise, until a leader has begun to deliver
-				for range 2 {
+				ch.must(ch.Publish("", "q", false, false, amqp.Publishing{Body: []byte("last")}))
+				for body := ""; body != "last"; {
 					select {
 					case d := <-others:
-						if string(d.Body) == "held" {
+						if body = string(d.Body); body == "held" {
 							t.Error("a message that a consumer holds was delivered to another")
 						}
+						_ = d.Ack(false) // its failure shows in the next round
 					case <-time.After(time.Second):
+						t.Fatal("the queue delivers nothing")
 					}
 				}
 			})
