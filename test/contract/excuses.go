@@ -12,6 +12,7 @@ type doubt int
 const (
 	sentAway       doubt = iota // a client gets a nack, or loses its consumer or connection
 	noLeader                    // a node finds no leader for a replicated queue
+	noMajority                  // the metadata has no leader, so nodes stop their links
 	lostSettlement              // the queue takes a delivery back, or forgets how it was settled
 	unfitNode                   // so it may, if the consumer's node sends its clients away
 	heldSettlement              // a settlement waits in the consumer's node
@@ -103,6 +104,8 @@ var excuses = []struct {
 	{noLeader, Crash | Stop | Wipe | Suspend, twoNodes, allQueues, end, callTime},
 	// "After a power failure, a member compares its log with all others before it votes."
 	{noLeader, PowerCut, twoNodes, allQueues, end, recoveryWait + callTime},
+	// "A node without a majority stops its links." (docs/shovels-federation.md)
+	{noMajority, Losses &^ Drain, twoNodes, allQueues, end, noticeTime},
 
 	// "The latest acknowledgements may be lost; those messages return as redelivered." The node of a
 	// consumer repeats its settlements to each new leader, so the loss of a leader loses none.

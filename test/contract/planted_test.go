@@ -34,6 +34,11 @@ var tolerances = map[string]tolerance{
 		s.hold(Crash, "other", 1, either[time.Duration](planted, 19, 2))
 		s.strike(Crash, "third", 20)
 	}},
+	"a link stops until the majority is back": {"again", Traits{Type: Quorum, Linked: true}, true, func(s *sample, planted bool) {
+		s.repeat(true)
+		s.hold(Crash, "other", 1, 8)
+		s.hold(Isolate, either(planted, "third", "other"), 2, 4)
+	}},
 	"a switchover returns a queue that was deleted without a leader": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.repeat(true)
 		s.strike(Crash, "other", either[time.Duration](planted, 20, 1))

@@ -27,7 +27,8 @@ func (c *checker) copied(id string, by time.Duration) bool {
 			onTheWay = arrived
 		}
 	}
-	return (c.Linked || p.Delay > 0) && c.doubts(staleDelivery, "").touch(onTheWay) || c.Federated && c.During(onTheWay, Move|Convert)
+	return (c.Linked || p.Delay > 0) && c.doubts(staleDelivery, "").touch(onTheWay) ||
+		c.Linked && c.doubts(noMajority, "").touch(onTheWay) || c.Federated && c.During(onTheWay, Move|Convert)
 }
 
 // renumbered reports whether a queue may have taken a message with QoS 2 for a new one by that time.
