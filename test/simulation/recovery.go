@@ -67,15 +67,17 @@ func (w *world) awaitAnswers() {
 	}
 }
 
-// backlog returns an error that names the queues that hold messages, or nil if there are none.
+// backlog returns an error that names the queues that may hold messages, or nil if there are none.
 func (w *world) backlog() error {
 	r, err := w.admin().ListQueues(w.call(), &adminv1.ListQueuesRequest{})
 	var list []string
 	for _, q := range r.GetQueues() {
 		counts := [...]uint64{q.GetMessagesReady(), q.GetMessagesUnacknowledged(), q.GetMessagesDelayed(), q.GetMessagesDlx()}
-		if slices.Max(counts[:]) > 0 && part(q.GetType()) != stream && q.GetVhost() != binderVHost && q.GetName() != vaultQueue &&
+		down := q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN // as during a handover; its counts are then unknown
+		if (down || slices.Max(counts[:]) > 0) && part(q.GetType()) != stream && q.GetVhost() != binderVHost && q.GetName() != vaultQueue &&
 			!strings.HasPrefix(q.GetVhost(), formerTenants) {
-			list = append(list, fmt.Sprintf("%s/%s (%s on %s, %d consumers) has %v", q.GetVhost(), q.GetName(), q.GetType(), q.GetLeader(), q.GetConsumers(), counts))
+			list = append(list, fmt.Sprintf("%s/%s (%s on %s, %v, %d consumers) has %v", q.GetVhost(), q.GetName(), q.GetType(), q.GetLeader(), q.GetState(),
+				q.GetConsumers(), counts))
 		}
 	}
 	return cmp.Or(err, unless(len(list) == 0, "ready, unacknowledged, delayed and dead: %s", strings.Join(list, "; ")))

@@ -116,14 +116,14 @@ func (w *world) probeAlarm(n *testcluster.Node, resource string) {
 func (w *world) checkRestart() {
 	count := func() (sum map[string]uint64) {
 		time.Sleep(restTime)
-		r, err := w.admin().ListQueues(w.call(), &adminv1.ListQueuesRequest{})
-		w.require("returned", err)
-		sum = map[string]uint64{}
-		for _, q := range r.GetQueues() {
-			if !strings.HasSuffix(q.GetVhost(), restoredSuffix) { // their delayed messages still flow
-				sum[q.GetVhost()+"/"+q.GetName()] = q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
+		restored := func(q *adminv1.Queue) bool { return strings.HasSuffix(q.GetVhost(), restoredSuffix) } // their delayed messages still flow
+		w.await("returned", func() error {
+			r, err := w.admin().ListQueues(w.call(), &adminv1.ListQueuesRequest{})
+			if err == nil {
+				sum, err = countMessages(slices.DeleteFunc(r.GetQueues(), restored))
 			}
-		}
+			return err
+		})
 		return sum
 	}
 	before := count()
