@@ -409,7 +409,7 @@ func (r *restoration) request(q *Queue) *adminv1.RestoreQueueRequest {
 	return first
 }
 
-// awaitLeader restores nothing to q until that succeeds.
+// awaitLeader sends empty restores to q until one succeeds.
 func (r *restoration) awaitLeader(ctx context.Context, q *Queue) error {
 	return retry(ctx, moveTime, r.opts.Warn, func() (int64, error) {
 		empty, err := adminv1.NewBackupServiceClient(r.conn).RestoreQueue(ctx)
@@ -424,7 +424,7 @@ func (r *restoration) awaitLeader(ctx context.Context, q *Queue) error {
 	})
 }
 
-// open opens a stream to a queue. Unless that is frozen, it gets one attempt, which waits for its leader.
+// open opens a stream to a queue. A queue that is not frozen gets only one attempt, so open first waits for its leader.
 func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingClient[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse], error) {
 	if !r.frozen {
 		if err := r.awaitLeader(ctx, q); err != nil {
