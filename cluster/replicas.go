@@ -103,7 +103,8 @@ func (a *Access) replicaGroup(p placement) (uint64, error) {
 		if g.Preferred != p.leader || g.Size != p.size || g.Streams != p.streams {
 			continue
 		}
-		if mayLackVoters(s, g) && s.Knows(meta.FeatureStreams) {
+		if a.lacksVoters(g) && s.Knows(meta.FeatureStreams) {
+			declare.OrOlder = declare.Except != 0 && s.MayStore(meta.FeatureOlderGroups)
 			declare.Except = g.ID
 		} else if e := zones.Exposure(g.Members); e == 0 || e <= zones.Exposure(s.ReplicaMembers(p.leader, p.size)) {
 			return g.ID, nil
@@ -118,11 +119,11 @@ func (a *Access) replicaGroup(p placement) (uint64, error) {
 	return r.Group.ID, nil
 }
 
-// mayLackVoters reports whether g began with a smaller majority than it is due. It confirms with
-// that majority until its later members have caught up, which the metadata does not record.
-func mayLackVoters(s *meta.State, g *meta.ReplicaGroup) bool {
-	founders := len(g.Founders)
-	return founders > 0 && founders/2 < g.Size/2 && founders/2 < len(s.DueMembers(g))/2
+// lacksVoters reports whether g confirms with a smaller majority than a new group would, because
+// its later members have not caught up.
+func (a *Access) lacksVoters(g *meta.ReplicaGroup) bool {
+	half := a.broker.leaders.Replicas().VoterCount(g) / 2
+	return half < g.Size/2 && half < len(a.State().ReplicaMembers(g.Preferred, g.Size))/2
 }
 
 // proposeReplicated sets *group and calls propose. It retries with another group if the removal of

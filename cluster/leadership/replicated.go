@@ -65,7 +65,7 @@ func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.Leader
 
 // noticed dispatches a notice from another node.
 func (l *Leaders) noticed(node string, n *peerv1.Notice) {
-	if n.GetLeads() != nil || n.GetAttached() != nil || n.GetLevel() != nil || n.GetLeaderless() != nil {
+	if n.GetLeads() != nil || n.GetAttached() != nil || n.GetLevel() != nil || n.GetLeaderless() != nil || n.GetVoting() != nil {
 		l.replicas.Noticed(node, n)
 		return
 	}

@@ -17,6 +17,8 @@ type DeclareReplicaGroup struct {
 	Exact     bool
 	// Except names a group that does not count as existing, or is 0. It needs Exact.
 	Except uint64
+	// OrOlder extends Except to the groups with a lower ID.
+	OrOlder bool
 }
 
 // ChangeReplicaGroup sets the members of a replica group if they still equal From, in any order.
@@ -101,8 +103,10 @@ func (c DeclareReplicaGroup) apply(t *txn) (Result, error) {
 		return Result{}, fmt.Errorf("%w: a replica group of size %d led by %q, with the members %q", ErrInvalidArgument, c.Size, c.Preferred, members)
 	}
 	for _, g := range under(t.replicaGroups, nil) {
-		if g.Preferred == c.Preferred && g.Size == c.Size && g.Streams == c.Streams && g.ID != c.Except && !IsRecordGroup(g.ID) &&
-			(!c.Exact || slices.Equal(g.Members, members)) {
+		if g.ID == c.Except || c.OrOlder && g.ID < c.Except || IsRecordGroup(g.ID) {
+			continue
+		}
+		if g.Preferred == c.Preferred && g.Size == c.Size && g.Streams == c.Streams && (!c.Exact || slices.Equal(g.Members, members)) {
 			return Result{Group: g}, nil
 		}
 	}

@@ -46,6 +46,23 @@ func TestReplicaMembers(t *testing.T) {
 	}
 }
 
+func TestDeclareSkipsGroups(t *testing.T) {
+	t.Parallel()
+	m := newReplicas(t)
+	for _, step := range []struct {
+		except, want uint64
+		orOlder      bool
+	}{{0, 1, false}, {1, 2, false}, {2, 1, false}, {2, 3, true}, {2, 3, true}, {1, 2, true}} {
+		declare := DeclareReplicaGroup{Members: []string{"n1", "n2"}, Preferred: "n1", Size: 3, Exact: true, Except: step.except, OrOlder: step.orOlder}
+		if got := m.ok(declare).Group.ID; got != step.want {
+			t.Errorf("%+v: group %d", step, got)
+		}
+		if gated := versionOf(declare) == FeatureOlderGroups; gated != step.orOlder {
+			t.Errorf("%+v: version %d", step, versionOf(declare))
+		}
+	}
+}
+
 func TestReplicaGroups(t *testing.T) {
 	t.Parallel()
 	m := newReplicas(t)

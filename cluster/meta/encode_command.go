@@ -162,11 +162,11 @@ func (c SettlePolicies) encode() *metav1.Command {
 }
 
 func (c DeclareReplicaGroup) encode() *metav1.Command {
-	g := ReplicaGroup{ID: c.Except, Members: c.Members, Preferred: c.Preferred, Size: c.Size, Streams: c.Streams}
+	g := &metav1.ReplicaGroup{Id: c.Except, OrOlder: c.OrOlder, Members: c.Members, Preferred: c.Preferred, Size: uint32(c.Size), Streams: c.Streams}
 	if c.Exact {
-		return &metav1.Command{Kind: &metav1.Command_DeclareExactReplicaGroup{DeclareExactReplicaGroup: g.encode()}}
+		return &metav1.Command{Kind: &metav1.Command_DeclareExactReplicaGroup{DeclareExactReplicaGroup: g}}
 	}
-	return &metav1.Command{Kind: &metav1.Command_DeclareReplicaGroup{DeclareReplicaGroup: g.encode()}}
+	return &metav1.Command{Kind: &metav1.Command_DeclareReplicaGroup{DeclareReplicaGroup: g}}
 }
 
 func (c ChangeReplicaGroup) encode() *metav1.Command {
@@ -280,7 +280,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Streams: g.Streams}, nil
 	case *metav1.Command_DeclareExactReplicaGroup:
 		g := decodeReplicaGroup(k.DeclareExactReplicaGroup)
-		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Streams: g.Streams, Exact: true, Except: g.ID}, nil
+		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Streams: g.Streams, Exact: true,
+			Except: g.ID, OrOlder: k.DeclareExactReplicaGroup.GetOrOlder()}, nil
 	case *metav1.Command_SetZone:
 		return SetZone{Node: k.SetZone.GetName(), Zone: k.SetZone.GetZone()}, nil
 	case *metav1.Command_PauseQueue:

@@ -101,6 +101,7 @@ const (
 	FeatureAltering      Feature = 20 // stored; queues and exchanges change their arguments in place
 	FeatureKeptLogins    Feature = 20 // a migration that has ended keeps its login until it has cleaned up
 	FeatureRenewals      Feature = 20 // stored; Exchange.Renewed
+	FeatureOlderGroups   Feature = 20 // stored; DeclareReplicaGroup.OrOlder
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given
@@ -245,6 +246,7 @@ func versionOf(c Command) uint32 {
 		n.always(FeatureReplicas)
 		n.when(c.Exact, FeatureRegrouping)
 		n.when(c.Streams || c.Except != 0, FeatureStreams)
+		n.when(c.OrOlder, FeatureOlderGroups)
 	case ChangeReplicaGroup:
 		n.always(FeatureReplicas)
 		n.when(c.Size != 0 || c.Preferred != "", FeatureResizing)

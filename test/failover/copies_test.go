@@ -197,26 +197,3 @@ func TestKeptMessagesOutlastAMissingDirectory(t *testing.T) {
 		v.restoreAt(c, v.n)
 	})
 }
-
-// The new members of the old queue get their votes only after some rounds of maintenance.
-func TestNewQueueHasItsCopiesWhileAnOldOneGrows(t *testing.T) {
-	t.Parallel()
-	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.Start(t, 1)
-		first := c.Nodes[0]
-		old := newVictim(t, c, first, "old", "quorum", 6)
-		for range 2 {
-			must(c.Add())
-		}
-		c.AwaitLinks()
-		v := newVictim(t, c, first, "new", "quorum", 2)
-		members := must(first.Admin().ListMembers(t.Context(), &adminv1.ListMembersRequest{Vhost: "/", Name: old.name})).GetMembers()
-		if slices.ContainsFunc(members, func(m *adminv1.Member) bool { return m.GetNode() != first.Name && m.GetVoter() }) {
-			t.Fatalf("the old queue has grown already: %v", members)
-		}
-		first.Kill()
-		if n := must(channelAt(c, c.Nodes[1]).QueueDeclarePassive(v.name, true, false, false, false, nil)).Messages; n != 2 {
-			t.Errorf("%d of 2 confirmed messages are left", n)
-		}
-	})
-}

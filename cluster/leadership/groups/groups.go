@@ -148,6 +148,7 @@ type group struct {
 	out       bool   // the leader has reported this node's removal
 	replacing string // the lost leader that replaceLeader runs for, or ""
 	vacancy   vacancy
+	voting    voting
 	relieving atomic.Bool // see relieve
 	// round counts how often the handles were given a leader. attaching counts those still
 	// attaching in this round.

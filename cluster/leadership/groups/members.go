@@ -142,6 +142,7 @@ func (g *Groups) reconcile(p *group, def *meta.ReplicaGroup, member *replica.Gro
 	if err != nil {
 		g.opts.Logger.Warn("the members of a group of replicated queues could not be changed, trying again", "group", p.id, "error", err)
 	}
+	g.reportVoters(def, votersOf(member))
 	slow := g.opts.Cluster.Slow(g.node)
 	if slow {
 		g.relieve(p, def, member)

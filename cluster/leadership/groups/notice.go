@@ -90,6 +90,9 @@ func (g *Groups) Noticed(node string, n *peerv1.Notice) {
 	if l := n.GetLeaderless(); l != nil {
 		g.noteLeaderless(node, l)
 	}
+	if v := n.GetVoting(); v != nil {
+		g.noteVoters(v)
+	}
 	if a := n.GetAttached(); a != nil {
 		g.mu.Lock()
 		defer g.mu.Unlock()

@@ -30,7 +30,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // MemberService is about the members of quorum queues: the nodes that have a copy of them. Quorum queues that are led by the same node
-// and have the same members share a group. One that is to differ from the others is copied to another group, while clients use it. As long as
+// and have the same members usually share a group. One that is to differ from the others is copied to another group, while clients use it. As long as
 // a node of an earlier release is in the cluster the others change along instead. Changes need the tag administrator.
 type MemberServiceClient interface {
 	// ListMembers lists the members of a quorum queue, and how far each of them is.
@@ -98,7 +98,7 @@ func (c *memberServiceClient) RecoverQueues(ctx context.Context, in *RecoverQueu
 // for forward compatibility.
 //
 // MemberService is about the members of quorum queues: the nodes that have a copy of them. Quorum queues that are led by the same node
-// and have the same members share a group. One that is to differ from the others is copied to another group, while clients use it. As long as
+// and have the same members usually share a group. One that is to differ from the others is copied to another group, while clients use it. As long as
 // a node of an earlier release is in the cluster the others change along instead. Changes need the tag administrator.
 type MemberServiceServer interface {
 	// ListMembers lists the members of a quorum queue, and how far each of them is.

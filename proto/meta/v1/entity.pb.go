@@ -967,12 +967,13 @@ func (x *Shelved) GetExchange() *Exchange {
 // ReplicaGroup is a Raft group that replicates a set of quorum queues. Since version 5.
 type ReplicaGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`              // in a declare, a group that must not be the result, or 0
-	Members       []string               `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`     // ids of nodes, ascending
-	Preferred     string                 `protobuf:"bytes,3,opt,name=preferred,proto3" json:"preferred,omitempty"` // the preferred leader
-	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`          // target number of members
-	Founders      []string               `protobuf:"bytes,5,rep,name=founders,proto3" json:"founders,omitempty"`   // its members when it was declared
-	Streams       bool                   `protobuf:"varint,26,opt,name=streams,proto3" json:"streams,omitempty"`   // it holds streams, and no quorum queues
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                           // in a declare, a group that must not be the result, or 0
+	Members       []string               `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`                  // ids of nodes, ascending
+	Preferred     string                 `protobuf:"bytes,3,opt,name=preferred,proto3" json:"preferred,omitempty"`              // the preferred leader
+	Size          uint32                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`                       // target number of members
+	Founders      []string               `protobuf:"bytes,5,rep,name=founders,proto3" json:"founders,omitempty"`                // its members when it was declared
+	Streams       bool                   `protobuf:"varint,26,opt,name=streams,proto3" json:"streams,omitempty"`                // it holds streams, and no quorum queues
+	OrOlder       bool                   `protobuf:"varint,40,opt,name=or_older,json=orOlder,proto3" json:"or_older,omitempty"` // in a declare, no group with a lower id must be the result either; since version 20
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1045,6 +1046,13 @@ func (x *ReplicaGroup) GetFounders() []string {
 func (x *ReplicaGroup) GetStreams() bool {
 	if x != nil {
 		return x.Streams
+	}
+	return false
+}
+
+func (x *ReplicaGroup) GetOrOlder() bool {
+	if x != nil {
+		return x.OrOlder
 	}
 	return false
 }
@@ -1823,14 +1831,15 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\bbindings\x18\x03 \x03(\v2\x18.brokerd.meta.v1.BindingR\bbindings\x12\x10\n" +
 	"\x03age\x18\x04 \x01(\x03R\x03age\x12\x16\n" +
 	"\x06stream\x18\x05 \x01(\bR\x06stream\x125\n" +
-	"\bexchange\x18\x06 \x01(\v2\x19.brokerd.meta.v1.ExchangeR\bexchange\"\xa0\x01\n" +
+	"\bexchange\x18\x06 \x01(\v2\x19.brokerd.meta.v1.ExchangeR\bexchange\"\xbb\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +
 	"\tpreferred\x18\x03 \x01(\tR\tpreferred\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\rR\x04size\x12\x1a\n" +
 	"\bfounders\x18\x05 \x03(\tR\bfounders\x12\x18\n" +
-	"\astreams\x18\x1a \x01(\bR\astreams\"\x84\x02\n" +
+	"\astreams\x18\x1a \x01(\bR\astreams\x12\x19\n" +
+	"\bor_older\x18( \x01(\bR\aorOlder\"\x84\x02\n" +
 	"\aBinding\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\fR\x06source\x12 \n" +

@@ -2663,6 +2663,7 @@ type Notice struct {
 	Vitals        *Vitals                `protobuf:"bytes,21,opt,name=vitals,proto3" json:"vitals,omitempty"`
 	ReplyReceipt  *ReplyReceipt          `protobuf:"bytes,30,opt,name=reply_receipt,json=replyReceipt,proto3" json:"reply_receipt,omitempty"`
 	GetReceipt    *GetReceipt            `protobuf:"bytes,31,opt,name=get_receipt,json=getReceipt,proto3" json:"get_receipt,omitempty"`
+	Voting        *Voting                `protobuf:"bytes,40,opt,name=voting,proto3" json:"voting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2791,6 +2792,13 @@ func (x *Notice) GetReplyReceipt() *ReplyReceipt {
 func (x *Notice) GetGetReceipt() *GetReceipt {
 	if x != nil {
 		return x.GetReceipt
+	}
+	return nil
+}
+
+func (x *Notice) GetVoting() *Voting {
+	if x != nil {
+		return x.Voting
 	}
 	return nil
 }
@@ -3044,6 +3052,60 @@ func (x *Leaderless) GetVoters() []string {
 	return nil
 }
 
+// Voting is a leader's count of its group's voters. It is repeated every second, to the other nodes,
+// while the founders suggest another majority. Earlier releases ignore it.
+type Voting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Voters        uint32                 `protobuf:"varint,2,opt,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Voting) Reset() {
+	*x = Voting{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Voting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Voting) ProtoMessage() {}
+
+func (x *Voting) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Voting.ProtoReflect.Descriptor instead.
+func (*Voting) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Voting) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *Voting) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
 // Quotas is the sender's complete use of quotas. It is repeated while it is not empty.
 type Quotas struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3054,7 +3116,7 @@ type Quotas struct {
 
 func (x *Quotas) Reset() {
 	*x = Quotas{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3128,7 @@ func (x *Quotas) String() string {
 func (*Quotas) ProtoMessage() {}
 
 func (x *Quotas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3141,7 @@ func (x *Quotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quotas.ProtoReflect.Descriptor instead.
 func (*Quotas) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Quotas) GetUses() []*QuotaUse {
@@ -3103,7 +3165,7 @@ type QuotaUse struct {
 
 func (x *QuotaUse) Reset() {
 	*x = QuotaUse{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3177,7 @@ func (x *QuotaUse) String() string {
 func (*QuotaUse) ProtoMessage() {}
 
 func (x *QuotaUse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3190,7 @@ func (x *QuotaUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
 func (*QuotaUse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *QuotaUse) GetUser() bool {
@@ -3178,7 +3240,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3252,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3265,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Level) GetGroup() uint64 {
@@ -3241,7 +3303,7 @@ type Leads struct {
 
 func (x *Leads) Reset() {
 	*x = Leads{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3253,7 +3315,7 @@ func (x *Leads) String() string {
 func (*Leads) ProtoMessage() {}
 
 func (x *Leads) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3266,7 +3328,7 @@ func (x *Leads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leads.ProtoReflect.Descriptor instead.
 func (*Leads) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Leads) GetGroup() uint64 {
@@ -3308,7 +3370,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3382,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3395,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Attached) GetGroup() uint64 {
@@ -3360,7 +3422,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3372,7 +3434,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3385,7 +3447,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Reach) GetNodes() []string {
@@ -3410,7 +3472,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3422,7 +3484,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3435,7 +3497,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Usage) GetVhosts() []*Tally {
@@ -3478,7 +3540,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3552,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3565,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{38}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Tally) GetName() []byte {
@@ -3552,7 +3614,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3626,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3639,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{39}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -3651,7 +3713,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[40]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3725,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[40]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3738,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{40}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Alarms) GetNames() []string {
@@ -3739,7 +3801,7 @@ type DiskLoan struct {
 
 func (x *DiskLoan) Reset() {
 	*x = DiskLoan{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +3813,7 @@ func (x *DiskLoan) String() string {
 func (*DiskLoan) ProtoMessage() {}
 
 func (x *DiskLoan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +3826,7 @@ func (x *DiskLoan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskLoan.ProtoReflect.Descriptor instead.
 func (*DiskLoan) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{41}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DiskLoan) GetId() uint64 {
@@ -3797,7 +3859,7 @@ type DirectReply struct {
 
 func (x *DirectReply) Reset() {
 	*x = DirectReply{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[42]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +3871,7 @@ func (x *DirectReply) String() string {
 func (*DirectReply) ProtoMessage() {}
 
 func (x *DirectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[42]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +3884,7 @@ func (x *DirectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReply.ProtoReflect.Descriptor instead.
 func (*DirectReply) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{42}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DirectReply) GetVhost() []byte {
@@ -4082,7 +4144,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\x02 \x03(\x04R\tunsettled\"1\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\x04R\x05total\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xc7\x05\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xf8\x05\n" +
 	"\x06Notice\x12/\n" +
 	"\x06alarms\x18\x01 \x01(\v2\x17.brokerd.peer.v1.AlarmsR\x06alarms\x122\n" +
 	"\x05reply\x18\x02 \x01(\v2\x1c.brokerd.peer.v1.DirectReplyR\x05reply\x12\x14\n" +
@@ -4100,7 +4162,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06vitals\x18\x15 \x01(\v2\x17.brokerd.peer.v1.VitalsR\x06vitals\x12B\n" +
 	"\rreply_receipt\x18\x1e \x01(\v2\x1d.brokerd.peer.v1.ReplyReceiptR\freplyReceipt\x12<\n" +
 	"\vget_receipt\x18\x1f \x01(\v2\x1b.brokerd.peer.v1.GetReceiptR\n" +
-	"getReceipt\"8\n" +
+	"getReceipt\x12/\n" +
+	"\x06voting\x18( \x01(\v2\x17.brokerd.peer.v1.VotingR\x06voting\"8\n" +
 	"\fReplyReceipt\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x06R\x03run\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"8\n" +
@@ -4119,7 +4182,10 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"Leaderless\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x16\n" +
-	"\x06voters\x18\x02 \x03(\tR\x06voters\"7\n" +
+	"\x06voters\x18\x02 \x03(\tR\x06voters\"6\n" +
+	"\x06Voting\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x16\n" +
+	"\x06voters\x18\x02 \x01(\rR\x06voters\"7\n" +
 	"\x06Quotas\x12-\n" +
 	"\x04uses\x18\x01 \x03(\v2\x19.brokerd.peer.v1.QuotaUseR\x04uses\"r\n" +
 	"\bQuotaUse\x12\x12\n" +
@@ -4253,7 +4319,7 @@ func file_proto_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(Outcome)(0),                 // 0: brokerd.peer.v1.Outcome
 	(Method)(0),                  // 1: brokerd.peer.v1.Method
@@ -4291,18 +4357,19 @@ var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(*GetReceipt)(nil),           // 33: brokerd.peer.v1.GetReceipt
 	(*Vitals)(nil),               // 34: brokerd.peer.v1.Vitals
 	(*Leaderless)(nil),           // 35: brokerd.peer.v1.Leaderless
-	(*Quotas)(nil),               // 36: brokerd.peer.v1.Quotas
-	(*QuotaUse)(nil),             // 37: brokerd.peer.v1.QuotaUse
-	(*Level)(nil),                // 38: brokerd.peer.v1.Level
-	(*Leads)(nil),                // 39: brokerd.peer.v1.Leads
-	(*Attached)(nil),             // 40: brokerd.peer.v1.Attached
-	(*Reach)(nil),                // 41: brokerd.peer.v1.Reach
-	(*Usage)(nil),                // 42: brokerd.peer.v1.Usage
-	(*Tally)(nil),                // 43: brokerd.peer.v1.Tally
-	(*Applied)(nil),              // 44: brokerd.peer.v1.Applied
-	(*Alarms)(nil),               // 45: brokerd.peer.v1.Alarms
-	(*DiskLoan)(nil),             // 46: brokerd.peer.v1.DiskLoan
-	(*DirectReply)(nil),          // 47: brokerd.peer.v1.DirectReply
+	(*Voting)(nil),               // 36: brokerd.peer.v1.Voting
+	(*Quotas)(nil),               // 37: brokerd.peer.v1.Quotas
+	(*QuotaUse)(nil),             // 38: brokerd.peer.v1.QuotaUse
+	(*Level)(nil),                // 39: brokerd.peer.v1.Level
+	(*Leads)(nil),                // 40: brokerd.peer.v1.Leads
+	(*Attached)(nil),             // 41: brokerd.peer.v1.Attached
+	(*Reach)(nil),                // 42: brokerd.peer.v1.Reach
+	(*Usage)(nil),                // 43: brokerd.peer.v1.Usage
+	(*Tally)(nil),                // 44: brokerd.peer.v1.Tally
+	(*Applied)(nil),              // 45: brokerd.peer.v1.Applied
+	(*Alarms)(nil),               // 46: brokerd.peer.v1.Alarms
+	(*DiskLoan)(nil),             // 47: brokerd.peer.v1.DiskLoan
+	(*DirectReply)(nil),          // 48: brokerd.peer.v1.DirectReply
 }
 var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	9,  // 0: brokerd.peer.v1.LinkRequest.operations:type_name -> brokerd.peer.v1.Operation
@@ -4338,32 +4405,33 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 30: brokerd.peer.v1.Reply.failure:type_name -> brokerd.peer.v1.Failure
 	23, // 31: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
 	22, // 32: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
-	45, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
-	47, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
-	44, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
-	42, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
-	36, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
-	41, // 38: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
-	39, // 39: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
-	40, // 40: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
-	38, // 41: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
+	46, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
+	48, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
+	45, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
+	43, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
+	37, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
+	42, // 38: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
+	40, // 39: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
+	41, // 40: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
+	39, // 41: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
 	35, // 42: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
 	34, // 43: brokerd.peer.v1.Notice.vitals:type_name -> brokerd.peer.v1.Vitals
 	32, // 44: brokerd.peer.v1.Notice.reply_receipt:type_name -> brokerd.peer.v1.ReplyReceipt
 	33, // 45: brokerd.peer.v1.Notice.get_receipt:type_name -> brokerd.peer.v1.GetReceipt
-	37, // 46: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
-	43, // 47: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
-	43, // 48: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
-	46, // 49: brokerd.peer.v1.Alarms.disk_loans:type_name -> brokerd.peer.v1.DiskLoan
-	7,  // 50: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
-	5,  // 51: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
-	8,  // 52: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
-	6,  // 53: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
-	52, // [52:54] is the sub-list for method output_type
-	50, // [50:52] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	36, // 46: brokerd.peer.v1.Notice.voting:type_name -> brokerd.peer.v1.Voting
+	38, // 47: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
+	44, // 48: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
+	44, // 49: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
+	47, // 50: brokerd.peer.v1.Alarms.disk_loans:type_name -> brokerd.peer.v1.DiskLoan
+	7,  // 51: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
+	5,  // 52: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
+	8,  // 53: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
+	6,  // 54: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
+	53, // [53:55] is the sub-list for method output_type
+	51, // [51:53] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_peer_proto_init() }
@@ -4377,7 +4445,7 @@ func file_proto_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_peer_proto_rawDesc), len(file_proto_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
