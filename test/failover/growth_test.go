@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
@@ -16,6 +17,11 @@ func (v *victim) voters() (count int) {
 		}
 	}
 	return count
+}
+
+func (v *victim) group() *meta.ReplicaGroup {
+	s := v.n.Broker().State()
+	return s.ReplicaGroup(s.Queue("/", v.name).Group)
 }
 
 func grow(c *testcluster.Cluster, by int) (added []*testcluster.Node) {
@@ -38,18 +44,27 @@ func TestNewQueueHasItsCopiesWhileAnOldOneGrows(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
 				c := testcluster.Start(t, test.nodes)
 				first := c.Nodes[0]
-				old := newVictim(t, c, first, "old", "quorum", 6)
-				for _, n := range c.Nodes[1:test.queues] {
-					newVictim(t, c, n, "old on "+n.Name, "quorum", 6)
+				var old []*victim
+				for _, n := range c.Nodes[:test.queues] {
+					v := newVictim(t, c, n, "old on "+n.Name, "quorum", 6)
+					v.n = first
+					old = append(old, v)
 				}
 				for _, n := range c.Nodes[1:] {
 					must(n.Admin().LeaveCluster(t.Context(), &adminv1.LeaveClusterRequest{}))
 					n.Kill()
 				}
 				added := grow(c, 2)
+				for _, v := range old {
+					v.soon("3 members led by "+first.Name, func() string {
+						return fmt.Sprintf("%d members led by %s", len(v.group().Members), first.Broker().Cluster().NodeName(v.group().Preferred))
+					})
+				}
 				v := newVictim(t, c, first, "new", "quorum", 2)
-				if n := old.voters(); n != 1 {
-					t.Fatalf("the old queue has %d voters already", n)
+				for _, v := range old {
+					if n := v.voters(); n != 1 {
+						t.Fatalf("%s has %d voters already", v.name, n)
+					}
 				}
 				first.Kill()
 				if n := must(channelAt(c, added[0]).QueueDeclarePassive(v.name, true, false, false, false, nil)).Messages; n != 2 {
@@ -68,15 +83,15 @@ func TestGrownGroupTakesNewQueuesFromEveryNode(t *testing.T) {
 		grow(c, 3)
 		old.soon("3", func() string { return fmt.Sprint(old.voters()) })
 		time.Sleep(2 * time.Second) // the leader reports its voters every second
-		group := old.n.Broker().State().Queue("/", old.name).Group
+		group := old.group()
 		for _, n := range c.Nodes {
-			if count := n.Broker().Leaders().Replicas().VoterCount(n.Broker().State().ReplicaGroup(group)); count != 3 {
+			if count := n.Broker().Leaders().Replicas().VoterCount(group); count != 3 {
 				t.Errorf("%s counts %d voters", n.Name, count)
 			}
 		}
 		v := newVictim(t, c, old.n, "new", "quorum", 1)
-		if got := v.n.Broker().State().Queue("/", v.name).Group; got != group {
-			t.Errorf("the new queue is in group %d, and the old one in %d", got, group)
+		if got := v.group().ID; got != group.ID {
+			t.Errorf("the new queue is in group %d, and the old one in %d", got, group.ID)
 		}
 	})
 }
