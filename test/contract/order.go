@@ -29,6 +29,7 @@ func (c *checker) reordered(d *Delivery) bool {
 	case c.Linked && (c.Overflow == RejectPublish || c.troubled(Span{p.From, d.From})): // others overtake what was refused
 	case c.Linked && p.TTL > 0 && len(c.sent[d.ID]) > 1: // the first copy may have expired upstream
 	case c.repeated(d.ID) && c.copied(d.ID, Never):
+	case c.Type == MQTTClean && p.Delay > 0 && c.HandBacks(Span{p.From, d.From}) > 0: // the first copy may have met no session
 	default:
 		return false
 	}

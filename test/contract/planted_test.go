@@ -93,6 +93,13 @@ var tolerances = map[string]tolerance{
 		s.repeatAckOf(at(20))
 		s.Type = either(planted, Classic, Quorum)
 	}},
+	"a clean session gets only the returned copy of a delayed message": {"order", Traits{Type: MQTTClean, Entry: true}, true, func(s *sample, planted bool) {
+		s.strike(Stop|Refill, "other", 9)
+		s.strike(Switch, "other", either[time.Duration](planted, 15, 25))
+		s.Publishes[0].Delay, s.Publishes[1].Delay = time.Second, time.Second
+		s.Deliveries[0], s.Deliveries[1] = s.Deliveries[1], s.Deliveries[0]
+		s.Deliveries[1].Span = at(20)
+	}},
 	"a switchover from a full disk hands back what was there": {"again", Traits{Type: Classic}, true, func(s *sample, planted bool) {
 		s.handBack(Alarm|Stall, 9)
 		s.Publishes[1].Span = either(planted, at(9), at(10))
