@@ -21,6 +21,8 @@ type lifecycle struct {
 	// resting means that the role lets no more dead letters leave. A Copy always rests. A Halted queue
 	// rests once those in flight are answered.
 	resting bool
+	// refilling is Options.Refilling.
+	refilling bool
 
 	suspended [suspensions]int32 // calls of suspend without a resume
 }
@@ -111,7 +113,8 @@ func (l *lifecycle) permissions() (allowed permission) {
 	frozen := l.frozen || standby
 	paused := l.paused || frozen
 	// A halted queue finishes what is in flight to and from it, so that its copy gets all messages.
-	flowing := !frozen || l.role == Halted
+	// A rejoin would discard those when it begins to fill the queue. No other restore runs in that role.
+	flowing := !frozen || l.role == Halted && !(l.frozen && l.refilling)
 
 	allow(accept, open && flowing)
 	allow(acceptLetters, (open || l.state == stateMoving) && flowing)
@@ -141,7 +144,8 @@ func (l *lifecycle) permissions() (allowed permission) {
 }
 
 // newLifecycle returns the lifecycle of an open queue without settings.
-func newLifecycle() (l lifecycle) {
+func newLifecycle(refilling bool) lifecycle {
+	l := lifecycle{refilling: refilling}
 	l.recompute()
 	return l
 }

@@ -97,6 +97,32 @@ func TestRejoinInClustersThatDoNotServe(t *testing.T) {
 	})
 }
 
+func TestRejoinAfterAPromotionKeepsWaitingQoS2(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 3), startSite(t, 1)
+		home := a.Nodes[1]
+		conn, err := a.DialAMQP(home.URL())
+		a.must(err)
+		ch, err := conn.Channel()
+		a.must(err)
+		a.ok(ch.QueueDeclare("c", true, false, false, false, amqp.Table{"x-queue-type": "classic", "x-queue-leader-locator": "client-local"}))
+		a.must(ch.QueueBind("c", "t", "amq.topic", false, nil))
+		b.follow(a)
+		between(a, b, (*testnet.Proxy).Cut)
+		a.put("c", "stranded")
+		a.must(home.Stop())
+		a.sendExactlyOnce("waiting")
+		b.promote()
+		between(a, b, (*testnet.Proxy).Mend)
+		a.awaitRole(superseded)
+		cfg, log := home.Offline()
+		a.ok(node.Rejoin(a.ctx, cfg, log, func(string) { time.Sleep(3 * time.Second) })) // the store tries each second
+		a.must(home.Start())
+		a.rescue()
+		b.expect("c", "stranded", "waiting")
+	})
+}
+
 func TestDetachedStandbyRunsNoLink(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
