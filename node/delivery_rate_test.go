@@ -43,10 +43,10 @@ func (d *deliveryTimes) check(t *testing.T, perSecond float64) {
 	t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	const rounding = 1e-6
+	const travel = time.Millisecond // by which the ways to the workers may differ
 	for i, first := range d.list {
 		for k, last := range d.list[i:] {
-			if period := last.Sub(first); float64(k+1) > perSecond*(period.Seconds()+0.1)+1+rounding {
+			if period := last.Sub(first); float64(k+1) > perSecond*((period+travel).Seconds()+0.1)+1 {
 				t.Fatalf("%d deliveries in %v, from %v after the first", k+1, period, first.Sub(d.list[0]))
 			}
 		}
