@@ -24,7 +24,7 @@ func TestLibrariesAreAudited(t *testing.T) {
 		"github.com/dgraph-io/badger/v4":    "v4.9.6",
 		"github.com/dgraph-io/ristretto/v2": "v2.2.0", // it maps Badger's files
 		"github.com/hashicorp/raft":         "v1.7.3",
-		"golang.org/x/sys":                  "v0.49.0",
+		"golang.org/x/sys":                  "v0.51.0",
 	} {
 		mentions := strings.Split(string(mod), module+" ")[1:] // a replacement is a second one
 		if len(mentions) != 1 || strings.Fields(mentions[0])[0] != audited {
