@@ -2,7 +2,7 @@
 #   docker build -t brokerd-rabbitmq .
 # With --target plain, the image has only brokerd and brokerctl. See docs/containers.md.
 # The file uses nothing of BuildKit, so Docker's older builder and Podman can read it too.
-ARG GO=golang:1.26
+ARG GO=golang:1.27
 # BASE is Debian or Ubuntu.
 ARG BASE=debian:bookworm-slim
 

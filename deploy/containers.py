@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 SOURCE = pathlib.Path(__file__).resolve().parent.parent
-DEBIAN, GO = "debian:bookworm-slim", "golang:1.26"  # as the Dockerfiles name them
+DEBIAN, GO = "debian:bookworm-slim", "golang:1.27"  # as the Dockerfiles name them
 
 storage = tempfile.TemporaryDirectory(dir="/dev/shm", prefix="compose-")
 # Without systemd each command complains that it cannot start the health check by itself.

@@ -1,6 +1,6 @@
 module github.com/brokerd/brokerd/examples/amqp10
 
-go 1.25.0
+go 1.27.0
 
 require github.com/rabbitmq/rabbitmq-amqp-go-client v0.4.0
 

@@ -33,7 +33,7 @@ func TestFirst(t *testing.T) {
 func run(t *testing.T, flags, fault string) (string, bool) {
 	t.Helper()
 	module := copyScript(t, `[[ $2 == install ]] || tests e2e `+flags+` ./p`)
-	write(t, module+"/go.mod", "module planted\n\ngo 1.26\n")
+	write(t, module+"/go.mod", "module planted\n\ngo 1.27\n")
 	write(t, module+"/p/planted_test.go", strings.Replace(planted, "FAULT", fault, 1))
 	command := exec.Command(filepath.Join(module, ".ci/run"), "e2e")
 	command.Env = append(os.Environ(), "PLANTED="+t.TempDir(), "CI_RUN_LIMITED=", "CI_LIMIT=5m")

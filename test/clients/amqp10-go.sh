@@ -17,7 +17,7 @@ if [[ -z ${AMQP10_SUITE_ISOLATED:-} ]]; then
 	export CGO_ENABLED=0 GOWORK=off
 	mkdir -p "$SUITE"
 	if [[ ! -x $SUITE/rabbitmqamqp.test ]]; then
-		printf 'module suite\n\ngo 1.25\n\nrequire %s %s\n' "$module" "$version" >"$SUITE/go.mod"
+		printf 'module suite\n\ngo 1.27\n\nrequire %s %s\n' "$module" "$version" >"$SUITE/go.mod"
 		go test -C "$SUITE" -mod=mod -trimpath -vet=off -c -o . "$module/pkg/rabbitmqamqp"
 	fi
 	[[ -n ${BROKERD:-} ]] || go build -C "$here/../.." -o "$SUITE/" ./cmd/brokerd

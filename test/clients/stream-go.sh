@@ -25,7 +25,7 @@ if [[ -z ${STREAM_SUITE_ISOLATED:-} ]]; then
 	export CGO_ENABLED=0 GOWORK=off
 	mkdir -p "$SUITE"
 	if [[ ! -x $SUITE/stream.test ]]; then
-		printf 'module suite\n\ngo 1.25\n\nrequire %s %s\n' "$module" "$version" >"$SUITE/go.mod"
+		printf 'module suite\n\ngo 1.27\n\nrequire %s %s\n' "$module" "$version" >"$SUITE/go.mod"
 		go test -C "$SUITE" -mod=mod -trimpath -vet=off -c -o . "${packages[@]/#/$module/pkg/}"
 	fi
 	go build -C "$root/examples/stream" -trimpath -o "$SUITE/example" .

@@ -9,7 +9,7 @@ type edit struct {
 // edits connect Go's runtime to runtime.go.txt. All but the hash keys and the version have no effect
 // without REPLAY_SCHEDULE.
 var edits = []edit{
-	{"runtime/proc.go", "\tgoenvs()\n", "$0 replayInit()\n"},
+	{"runtime/proc.go", "\tfinishDebugVarsSetup()\n", "$0 replayInit()\n"},
 	{"runtime/extern.go", "return buildVersion", `$0 + "-replay"`},
 
 	// Chance: math/rand, crypto/rand, maps, select, and timers of one instant.
@@ -20,8 +20,8 @@ var edits = []edit{
 	// A timer keeps its rank, because a select starts its timers in the order of their addresses.
 	{"runtime/time.go", "t.rand = cheaprand()", "if !replay.on { $0 }"},
 	{"runtime/time.go", "t.arg = arg\n}", "t.rand = replayRand32(); $0"},
-	{"runtime/alg.go", "hashkey[i] = uintptr(bootstrapRand())", "state := uint64(i); hashkey[i] = uintptr(replayDraw(&state))"},
-	{"runtime/alg.go", "\tkey[i] = bootstrapRand()", "state := uint64(i); key[i] = replayDraw(&state)"},
+	{mapsFolder + "/runtime_alg.go", "hashkey[i] = uintptr(bootstrapRand())", "hashkey[i] = uintptr(replayKey(i))"},
+	{mapsFolder + "/runtime_alg.go", "\tkey[i] = bootstrapRand()", "key[i] = replayKey(i)"},
 
 	// The order of goroutines.
 	{"runtime/synctest.go", "\tgp.bubble = bubble\n", "$0 replay.turn.set(gp)\n"},
@@ -41,7 +41,8 @@ var edits = []edit{
 
 	// Addresses in the keys of maps.
 	{"runtime/mheap.go", "\tzeroedBase uintptr\n", "$0 serials [heapArenaBytes / 8]uint32\n"},
-	{"runtime/malloc.go", "\t// Notify sanitizers, if enabled.\n", "if replay.on && elemsize != 0 { replayAllocated(x, elemsize) }\n"},
+	{"runtime/malloc.go", "func postMallocgcDebug(x unsafe.Pointer, elemsize uintptr, typ *_type) {",
+		"$0 if replay.on && elemsize != 0 { replayAllocated(x, elemsize) };"},
 	{"runtime/alg.go", "h uintptr) uintptr {\n\tif t.TFlag&abi.TFlagRegularMemory != 0 {",
 		"h uintptr) uintptr { if replay.on && replayIsPointer(t) { return replayHash(*(*uintptr)(p), h) }\n" +
 			"if t.TFlag&abi.TFlagRegularMemory != 0 && !(replay.on && t.Pointers()) {"},
@@ -52,4 +53,7 @@ const (
 	mapsFolder = "internal/runtime/maps"
 	hashCall   = "typ.Hasher("
 	hashDetour = "replayHash(typ, "
+	// The code for keys of one word names its hash functions directly.
+	wordHash   = "if memHashAESImplemented && UseAeshash {"
+	wordDetour = "if replayHashes(typ) { word := key; hash = replayHash(typ, abi.NoEscape(unsafe.Pointer(&word)), m.seed) } else " + wordHash
 )

@@ -10,6 +10,7 @@
 package main
 
 import (
+	"cmp"
 	_ "embed"
 	"encoding/json"
 	"fmt"
@@ -113,7 +114,13 @@ func detourHashes(sources string, files map[string]string) error {
 		if err != nil {
 			return err
 		}
-		changed := strings.ReplaceAll(string(text), hashCall, hashDetour)
+		changed := strings.ReplaceAll(cmp.Or(files[name], string(text)), hashCall, hashDetour)
+		if entry.Name() == "runtime_fast32.go" || entry.Name() == "runtime_fast64.go" {
+			if n := strings.Count(changed, wordHash); n == 0 || n != strings.Count(changed, "AES(") {
+				return fmt.Errorf("%s hashes other than after %q", name, wordHash)
+			}
+			changed = strings.ReplaceAll(changed, wordHash, wordDetour)
+		}
 		if strings.Contains(changed, ".Hasher") {
 			return fmt.Errorf("%s uses a hash function other than by %q", name, hashCall)
 		}
