@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-var findAmqplib = nodeWith("amqplib@2.3.1")
+var findAmqplib = nodeWith("amqplib@2.4.6")
 
 // javaClient is where Debian has RabbitMQ's client for Java and what that needs.
 const javaClient = "/usr/share/java/amqp-client.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"
@@ -61,7 +61,7 @@ func findJava(_ *testing.T, path string) ([]string, []string, error) {
 
 func compileC(t *testing.T, path string) ([]string, []string, error) {
 	binary := filepath.Join(t.TempDir(), "client")
-	_, err := run(t, time.Minute, nil, "cc", "-Wall", "-Werror", "-o", binary, path, "-lrabbitmq")
+	_, err := run(t, time.Minute, nil, "cc", "-std=gnu23", "-Wall", "-Werror", "-o", binary, path, "-lrabbitmq")
 	return []string{binary}, nil, err
 }
 

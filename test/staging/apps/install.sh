@@ -17,7 +17,7 @@ digest=$(cat install.sh package-lock.json requirements.txt pom.xml ./*.java | sh
 [[ -e digest && $(<digest) == "$digest" ]] && exit
 
 npm ci --no-audit --no-fund --loglevel=error
-[[ -e python/bin/pip ]] || /usr/bin/python3 -m venv python
+[[ -e python/bin/pip ]] || python3 -m venv python
 python/bin/pip install -q --disable-pip-version-check -r requirements.txt
 rm -rf lib
 mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=lib
