@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
@@ -71,7 +70,7 @@ func (svc *vhostService) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRe
 func vhostDefinition(v *meta.VHost) *adminv1.VHost {
 	return &adminv1.VHost{
 		Name: text(v.Name), Description: text(v.Description), Tags: texts(v.Tags), DefaultQueueType: v.DefaultQueueType,
-		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()), Owner: text(v.ManagedBy),
+		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: new(v.MergesPolicies()), Owner: text(v.ManagedBy),
 	}
 }
 

@@ -147,8 +147,7 @@ func (n *testNode) propose(c meta.Command) {
 func want(t *testing.T, err error, text string) {
 	t.Helper()
 	got := ""
-	var amqp *wire.Error
-	if errors.As(err, &amqp) {
+	if amqp, ok := errors.AsType[*wire.Error](err); ok {
 		got = amqp.Text
 	} else if err != nil {
 		got = "not an AMQP error: " + err.Error()

@@ -83,8 +83,7 @@ func clientError(err error, r resource) error {
 	if refusal, ok := errors.AsType[stream.Refusal](err); ok {
 		return errPrecondition("%s: %v", r, refusal)
 	}
-	var name *meta.NameError
-	if errors.As(err, &name) {
+	if name, ok := errors.AsType[*meta.NameError](err); ok {
 		switch {
 		case errors.Is(err, meta.ErrNoExchange):
 			return errNotFound(resource{kindExchange, name.Name, name.VHost})

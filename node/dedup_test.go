@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,9 +23,7 @@ import (
 func (c *three) once(t *testing.T, home int, name, kind string, arguments amqp.Table) (queues [3]string) {
 	t.Helper()
 	all := amqp.Table{"x-message-deduplication": true}
-	for k, v := range arguments {
-		all[k] = v
-	}
+	maps.Copy(all, arguments)
 	c.channel(t, home).exchange(name, kind, all)
 	for i := range queues {
 		ch := c.channel(t, i)

@@ -43,7 +43,7 @@ func TestTwoPrioritiesStayWithQueue(t *testing.T) {
 
 		const published, weighted = "0 4 5 9 6 7", "5 9 0 6 7 4"
 		for _, name := range []string{"q", "during an upgrade", "converted", "classic", "own", "elsewhere"} {
-			for _, body := range strings.Fields(published) {
+			for body := range strings.FieldsSeq(published) {
 				c, err := with.PublishWithDeferredConfirm("", name, false, false,
 					amqp.Publishing{Priority: body[0] - '0', Body: []byte(body)})
 				if err != nil || !c.Wait() {
@@ -54,7 +54,7 @@ func TestTwoPrioritiesStayWithQueue(t *testing.T) {
 		expect := func(name, want string) {
 			t.Helper()
 			var got []string
-			for range strings.Fields(want) {
+			for range strings.FieldsSeq(want) {
 				d, _, err := ch.Get(name, true)
 				ch.must(err)
 				got = append(got, string(d.Body))

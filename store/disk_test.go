@@ -22,7 +22,7 @@ func rss() (private, file int64) {
 	if err != nil {
 		return 0, 0
 	}
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		f := strings.Fields(line)
 		if len(f) < 2 {
 			continue

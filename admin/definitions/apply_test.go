@@ -149,8 +149,7 @@ f.json:1:44: bindings[0].destination = "q": there is no such queue, neither in t
 			`users = "guest": would delete the user who makes the change; add it to the file, or let somebody else apply it`},
 	} {
 		_, err := apply(t, b, c.file, c.o)
-		var errs Errors
-		if !errors.As(err, &errs) {
+		if _, ok := errors.AsType[Errors](err); !ok {
 			t.Errorf("%s: %v", c.name, err)
 			continue
 		}

@@ -190,8 +190,7 @@ func unreadYAML(path string, files []File) (warnings []*Problem) {
 
 // plainError drops the path from an error, because the Problem already shows it.
 func plainError(err error) error {
-	var path *fs.PathError
-	if errors.As(err, &path) {
+	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Errorf("cannot be read: %w", path.Err)
 	}
 	return err

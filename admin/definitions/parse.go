@@ -300,8 +300,7 @@ func (p *parser) checked(f *fields, i item, err error) {
 
 // culprit returns the value in v that err is about, or v if that is unknown.
 func culprit(v *value, err error) *value {
-	var argument *cluster.ArgumentError
-	if errors.As(err, &argument) {
+	if argument, ok := errors.AsType[*cluster.ArgumentError](err); ok {
 		if m := v.find(func(name string) bool { return name == argument.Field }); m != nil {
 			return m
 		}

@@ -85,8 +85,7 @@ f.json:1:17: queues[1] = 7: found a number, want an object`},
 			t.Errorf("%s: no error, %d warnings", c.name, len(d.Warnings))
 			continue
 		}
-		var errs Errors
-		if !errors.As(err, &errs) {
+		if _, ok := errors.AsType[Errors](err); !ok {
 			t.Errorf("%s: %T", c.name, err)
 		}
 		if err.Error() != c.want {

@@ -54,7 +54,7 @@ bindings:
 	// Quotes around every word and commas between the items make JSON of it.
 	inJSON := regexp.MustCompile(`[a-zW][\w-]*`).ReplaceAllString(file, `"$0"`)
 	inJSON = "{" + strings.NewReplacer(":\n  - ", ": [", "\n  - ", ", ", "}\n\"", "}], \"").Replace(inJSON) + "]}"
-	for _, word := range strings.Fields("on no Off y true False 1.10 010 0x1F 0o7 1_000 1e3 60000 -0 .5 .inf .NaN ~ null NULL 2027-01-04 12:30:45 =") {
+	for word := range strings.FieldsSeq("on no Off y true False 1.10 010 0x1F 0o7 1_000 1e3 60000 -0 .5 .inf .NaN ~ null NULL 2027-01-04 12:30:45 =") {
 		wantLikeJSON(t, strings.ReplaceAll(file, "WORD", word), strings.ReplaceAll(inJSON, "WORD", word))
 		if d, err := parseYAML(t, "users:\n- name: u\n  password: "+word); !isNull(word) && (err != nil || d.items[Users][0].(*user).password != word) {
 			t.Errorf("the password %s is changed: %v", word, err)

@@ -38,7 +38,7 @@ func TestGroup(t *testing.T) {
 	} {
 		d := Departure{Node: "a", Way: c.way}
 		var members []*adminv1.Member
-		for _, word := range strings.Fields(c.members) {
+		for word := range strings.FieldsSeq(c.members) {
 			name, traits, _ := strings.Cut(word, ":")
 			is := func(trait string) bool { return strings.Contains(traits, trait) }
 			m := &adminv1.Member{Node: name, Voter: !is("new"), Level: !is("behind"), Leaving: is("leaving")}

@@ -46,7 +46,7 @@ func TestPlanNamesPolicyKeysWithoutEffect(t *testing.T) {
 		`"stream-filter-size-bytes":32,"shards-per-node":2,"ha-mode":"all","message-ttl":5,"queue-master-locator":"client-local"`
 	notes := importFrom(t, newService(t), rabbit3(t, map[string][]string{
 		"policies": {`"name":"tuning","pattern":"^q","definition":{` + keys + `}`}})).Notes
-	for _, key := range strings.Fields("queue-mode queue-version max-in-memory-length max-in-memory-bytes stream-filter-size-bytes shards-per-node ha-") {
+	for key := range strings.FieldsSeq("queue-mode queue-version max-in-memory-length max-in-memory-bytes stream-filter-size-bytes shards-per-node ha-") {
 		wantNoted(t, notes, true, key, "'tuning'")
 	}
 	wantNoted(t, notes, false, "message-ttl")

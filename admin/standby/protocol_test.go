@@ -37,7 +37,7 @@ func TestFieldsKeepTheirNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, field := range strings.Fields(string(known)) {
+	for field := range strings.FieldsSeq(string(known)) {
 		if !have[field] {
 			t.Errorf("earlier releases send or store %s", field)
 		}

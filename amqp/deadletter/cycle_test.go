@@ -11,7 +11,7 @@ import (
 // TestCycleWithRejection is the trace where a message is rejected in zR and expires in zW, and so
 // comes back for ever.
 func TestCycleWithRejection(t *testing.T) {
-	r, w := queueOf{"zR", "", ptr("zW")}, queueOf{"zW", "", ptr("zR")}
+	r, w := queueOf{"zR", "", new("zW")}, queueOf{"zW", "", new("zR")}
 	m := message{key: "zR"}
 	for i := int64(1); i <= 3; i++ {
 		m = die(t, m, r, Rejected, 100)

@@ -30,8 +30,6 @@ type queueOf struct {
 
 func header(name string, v wire.Value) wire.Field { return wire.Field{Name: name, Value: v} }
 
-func ptr[T any](v T) *T { return &v }
-
 // die lets m die in q and returns it as it arrives in the next queue.
 func die(t testing.TB, m message, q queueOf, reason Reason, at int64) message {
 	t.Helper()
@@ -200,7 +198,7 @@ func TestSingleDeath(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			opt := Options{Queue: "zs", Reason: c.reason, Now: now, RoutingKey: ptr("zdl")}
+			opt := Options{Queue: "zs", Reason: c.reason, Now: now, RoutingKey: new("zdl")}
 			wantKeys := []string{"zdl"}
 			if c.noKey {
 				opt.RoutingKey, wantKeys = nil, []string{"zs"}
@@ -219,7 +217,7 @@ func TestSingleDeath(t *testing.T) {
 
 // TestRepeatedDeath is the trace where a message is rejected in zA and zB in turn.
 func TestRepeatedDeath(t *testing.T) {
-	a, b := queueOf{"zA", "", ptr("zB")}, queueOf{"zB", "", ptr("zA")}
+	a, b := queueOf{"zA", "", new("zB")}, queueOf{"zB", "", new("zA")}
 	m := message{key: "zA"}
 	// The time is that of the first death of each kind.
 	for i, step := range []struct {
@@ -349,7 +347,7 @@ func TestModel(t *testing.T) {
 			p.Expiration = rapid.SampledFrom([]string{"", "100"}).Draw(t, "expiration")
 			opt := Options{Queue: queue, Reason: reason, Now: int64(i)}
 			if rapid.Bool().Draw(t, "has key") {
-				opt.RoutingKey = ptr(name.Draw(t, "key"))
+				opt.RoutingKey = new(name.Draw(t, "key"))
 			}
 
 			death := Death{Queue: queue, Reason: reason.String(), Exchange: exchange, RoutingKeys: []string{key}, Count: 1,

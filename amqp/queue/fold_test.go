@@ -57,7 +57,7 @@ func TestSettledSegmentsLeaveTheLog(t *testing.T) {
 	c := consume(t, q, s)
 	l.flush(q)
 	var old []uint64
-	for id := uint64(0); id < messages; id++ {
+	for id := range uint64(messages) {
 		if id%10 == 3 {
 			old = append(old, id)
 		} else {

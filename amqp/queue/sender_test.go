@@ -244,7 +244,7 @@ func TestLettersExpireInOrder(t *testing.T) {
 	clock.Store(1)
 	q := o.queue(newScriptLog(), func(o *Options) { o.Settings.MaxLength, o.Now, o.Memory = -1, clock.Load, nil })
 	defer q.Stop()
-	for id := uint64(0); id < 3000; id++ {
+	for id := range uint64(3000) {
 		r := rec(id, 1000, false)
 		r.Deadline = 100
 		p := &Publication{}

@@ -54,13 +54,11 @@ func TestInboxContended(t *testing.T) {
 	var in inbox
 	var wg sync.WaitGroup
 	for p := range pushers {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			for i := range each {
 				in.push(numbered(p, i))
 			}
-		}()
+		})
 	}
 	var next [pushers]int
 	take := func() {
@@ -97,13 +95,11 @@ func TestRunnerForgetsNothing(t *testing.T) {
 	var wg sync.WaitGroup
 	n := 0 // the runner's
 	for range 8 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			for range 500 {
 				q.call(func() { n++ })
 			}
-		}()
+		})
 	}
 	testwait.Returned(t, "4000 calls", wg.Wait)
 	q.call(func() {

@@ -183,19 +183,19 @@ func TestReplyCodes(t *testing.T) {
 	hard := "CONNECTION_FORCED INVALID_PATH FRAME_ERROR SYNTAX_ERROR COMMAND_INVALID CHANNEL_ERROR UNEXPECTED_FRAME " +
 		"RESOURCE_ERROR NOT_ALLOWED NOT_IMPLEMENTED INTERNAL_ERROR"
 	found := map[string]bool{}
-	for c := ReplyCode(0); c < 1000; c++ {
+	for c := range ReplyCode(1000) {
 		name := c.String()
 		if strings.HasPrefix(name, "REPLY_CODE_") {
 			continue
 		}
 		found[name] = c.Hard()
 	}
-	for _, name := range strings.Fields(soft) {
+	for name := range strings.FieldsSeq(soft) {
 		if h, ok := found[name]; !ok || h {
 			t.Errorf("%s: found %v, hard %v", name, ok, h)
 		}
 	}
-	for _, name := range strings.Fields(hard) {
+	for name := range strings.FieldsSeq(hard) {
 		if h, ok := found[name]; !ok || !h {
 			t.Errorf("%s: found %v, hard %v", name, ok, h)
 		}

@@ -225,8 +225,7 @@ func (e strandedError) Error() string {
 			kind, name = "exchange", exchange
 		}
 		why := s.err.Error()
-		var refusal *groups.Refusal
-		if errors.As(s.err, &refusal) {
+		if refusal, ok := errors.AsType[*groups.Refusal](s.err); ok {
 			why = refusal.Reason
 		}
 		fmt.Fprintf(&text, "%c %s '%s' in vhost '%s' (%s)", ":,"[min(i, 1)], kind, name, s.queue.VHost, why)

@@ -58,7 +58,7 @@ func TestLeaderless(t *testing.T) {
 		{"abcd", "b", "c and d cannot"},
 	} {
 		members := []meta.Member{{ID: "e"}}
-		for _, id := range strings.Split(c.voters, "") {
+		for id := range strings.SplitSeq(c.voters, "") {
 			members = append(members, meta.Member{ID: id, Voter: true})
 		}
 		if got := leaderless(cutOff(members, "a", strings.Split(c.links, ""))); !strings.Contains(got, c.want) {

@@ -57,8 +57,7 @@ func encodeError(err error) *metav1.ForwardError {
 		return nil
 	}
 	m := &metav1.ForwardError{Text: err.Error()}
-	var named *NameError
-	if errors.As(err, &named) {
+	if named, ok := errors.AsType[*NameError](err); ok {
 		m.Named, m.Vhost, m.Name, m.Count = true, []byte(named.VHost), []byte(named.Name), uint64(named.Count)
 	}
 	// If several sentinels match, the lowest code wins: it says most about the group.

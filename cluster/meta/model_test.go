@@ -570,8 +570,7 @@ func TestAgainstModel(t *testing.T) {
 			var got []string
 			for _, r := range one.ApplyBatch(batch) {
 				for _, o := range r.([]outcome) {
-					var named *NameError
-					if errors.As(o.err, &named) {
+					if named, ok := errors.AsType[*NameError](o.err); ok {
 						o.err = named.Err
 					} else if errors.Is(o.err, ErrInvalidArgument) {
 						o.err = ErrInvalidArgument

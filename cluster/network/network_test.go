@@ -381,15 +381,13 @@ func TestHostileCallers(t *testing.T) {
 		case 2: // garbage
 			_, _ = c.Write([]byte("GET / HTTP/1.1\r\n\r\n"))
 		case 3: // slow
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				for _, b := range hello {
 					if _, err := c.Write([]byte{b}); err != nil {
 						return
 					}
 				}
-			}()
+			})
 		}
 	}
 	a.mu.Lock()

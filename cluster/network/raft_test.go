@@ -3,6 +3,7 @@ package network
 import (
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -33,12 +34,7 @@ func (l *list) Restore(io.ReadCloser) error { return nil }
 func (l *list) has(entry string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range l.entries {
-		if e == entry {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(l.entries, entry)
 }
 
 // raftNode is a Raft member over a network. Its log is in memory and outlives a move.

@@ -13,8 +13,6 @@ import (
 // unset are the settings of a classic queue of which nobody said anything.
 var unset = Settings{Settings: queue.NoSettings, ConsumerTimeout: None, cache: dedup.Options{Header: "x-deduplication-header", Held: true}}
 
-func text(s string) *string { return &s }
-
 func TestQueueSettings(t *testing.T) {
 	fromArgument := Origin{Source: Argument}
 	fromPolicy, fromOperator := Origin{Policy, "p"}, Origin{OperatorPolicy, "o"}
@@ -36,7 +34,7 @@ func TestQueueSettings(t *testing.T) {
 				"x-deduplication-header", "id", "x-queue-type", "classic"),
 			want: func(s *Settings) {
 				*s = Settings{Settings: queue.Settings{Expires: 2, MaxBytes: 4, Overflow: queue.RejectPublishDLX, DeliveryLimit: None},
-					DeadLetterExchange: text(""), DeadLetterRoutingKey: text("k"), ConsumerTimeout: 5, MaxPriority: 255,
+					DeadLetterExchange: new(""), DeadLetterRoutingKey: new("k"), ConsumerTimeout: 5, MaxPriority: 255,
 					SingleActiveConsumer: true, deduplicates: true, cache: dedup.Options{Size: 6, TTL: 7, Header: "id"}}
 			},
 			origins: Origins{"message-ttl": fromArgument, "expires": fromArgument, "max-length": fromArgument,
@@ -49,7 +47,7 @@ func TestQueueSettings(t *testing.T) {
 				"dead-letter-exchange":"x","dead-letter-routing-key":"k","consumer-timeout":5}`,
 			want: func(s *Settings) {
 				s.MessageTTL, s.Expires, s.MaxLength, s.MaxBytes, s.Overflow = 0, 2, 3, 4, queue.RejectPublish
-				s.DeadLetterExchange, s.DeadLetterRoutingKey, s.ConsumerTimeout = text("x"), text("k"), 5
+				s.DeadLetterExchange, s.DeadLetterRoutingKey, s.ConsumerTimeout = new("x"), new("k"), 5
 			},
 			origins: Origins{"message-ttl": fromPolicy, "expires": fromPolicy, "max-length": fromPolicy, "max-length-bytes": fromPolicy,
 				"overflow": fromPolicy, "dead-letter-exchange": fromPolicy, "dead-letter-routing-key": fromPolicy,
@@ -74,7 +72,7 @@ func TestQueueSettings(t *testing.T) {
 			origins: Origins{"max-length": fromOperator, "expires": fromArgument}},
 		{name: "dead-letter: the arguments win, one by one", args: args("x-dead-letter-exchange", "a"),
 			policy:  `{"dead-letter-exchange":"p","dead-letter-routing-key":"k"}`,
-			want:    func(s *Settings) { s.DeadLetterExchange, s.DeadLetterRoutingKey = text("a"), text("k") },
+			want:    func(s *Settings) { s.DeadLetterExchange, s.DeadLetterRoutingKey = new("a"), new("k") },
 			origins: Origins{"dead-letter-exchange": fromArgument, "dead-letter-routing-key": fromPolicy}},
 		{name: "dead-letter-strategy: the argument wins", kind: "quorum", args: args("x-dead-letter-strategy", "at-most-once", "x-delivery-limit", 1),
 			policy:  `{"dead-letter-strategy":"at-least-once"}`,
@@ -153,14 +151,14 @@ func TestQueueSettings(t *testing.T) {
 
 func TestSettingsEqual(t *testing.T) {
 	a, b := unset, unset
-	a.DeadLetterExchange, b.DeadLetterExchange = text("x"), text("x")
+	a.DeadLetterExchange, b.DeadLetterExchange = new("x"), new("x")
 	if !a.Equal(b) {
 		t.Error("same settings differ")
 	}
 	for name, change := range map[string]func(s *Settings){
 		"no exchange": func(s *Settings) { s.DeadLetterExchange = nil },
-		"exchange":    func(s *Settings) { s.DeadLetterExchange = text("y") },
-		"key":         func(s *Settings) { s.DeadLetterRoutingKey = text("") },
+		"exchange":    func(s *Settings) { s.DeadLetterExchange = new("y") },
+		"key":         func(s *Settings) { s.DeadLetterRoutingKey = new("") },
 		"number":      func(s *Settings) { s.MaxLength++ },
 	} {
 		c := b
@@ -180,10 +178,10 @@ func TestExchangeSettings(t *testing.T) {
 		origin Origin
 	}{
 		{"nothing", nil, Effective{}, nil, Origin{}},
-		{"argument", args("alternate-exchange", ""), Effective{}, text(""), Origin{Source: Argument}},
-		{"policy", nil, e, text("p"), Origin{Policy, "p"}},
-		{"the argument wins", args("alternate-exchange", "a"), e, text("a"), Origin{Source: Argument}},
-		{"an argument of a wrong type", args("alternate-exchange", 1), e, text("p"), Origin{Policy, "p"}},
+		{"argument", args("alternate-exchange", ""), Effective{}, new(""), Origin{Source: Argument}},
+		{"policy", nil, e, new("p"), Origin{Policy, "p"}},
+		{"the argument wins", args("alternate-exchange", "a"), e, new("a"), Origin{Source: Argument}},
+		{"an argument of a wrong type", args("alternate-exchange", 1), e, new("p"), Origin{Policy, "p"}},
 	} {
 		got, origins := ExchangeSettings(c.args, c.e)
 		if !reflect.DeepEqual(got.AlternateExchange, c.want) || origins["alternate-exchange"] != c.origin {

@@ -35,7 +35,7 @@ func TestStreamSeeks(t *testing.T) {
 		if got := r.StreamBounds(queueID); got != want {
 			t.Errorf("bounds %+v, want %+v", got, want)
 		}
-		for offset := int64(0); offset < 420; offset++ {
+		for offset := range int64(420) {
 			is := func(what string, at int64) func(block.StreamPlace, error) {
 				at = min(max(at, 25), 400)
 				want := block.StreamPlace{Offset: uint64(at), Time: 1000 + min(at/10*10, 390), Position: at / 10 * frameLen}

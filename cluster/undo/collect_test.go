@@ -33,7 +33,7 @@ func (s *source) Collect(q *queue.Queue)             { s.w.Collect(s.name, s, q)
 func (s *source) Ages() (undo, replay time.Duration) { return read(s.w, &s.undo), time.Minute }
 
 func (s *source) fill(words string) {
-	for _, body := range strings.Fields(words) {
+	for body := range strings.FieldsSeq(words) {
 		s.Publish(records.Publication([]byte(body)))
 	}
 }

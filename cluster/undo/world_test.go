@@ -111,7 +111,7 @@ func (w *world) deleteQueue(n Name, undo time.Duration) {
 
 // keep stores a message for each word, a millisecond apart, and returns their stream.
 func (w *world) keep(n Name, reason, words string) *listStream {
-	for _, body := range strings.Fields(words) {
+	for body := range strings.FieldsSeq(words) {
 		testmust.Succeed(w.t, w.note(w.t.Context(), n, reason, time.Hour, []byte(body)))
 		pass(time.Millisecond)
 	}

@@ -131,7 +131,7 @@ func (s *shop) declare(name string, args amqp.Table) {
 // publish sends a message for each letter, which is its body and its deduplication key.
 func (s *shop) publish(exchange, key, letters string) {
 	s.Helper()
-	for _, l := range strings.Split(letters, "") {
+	for l := range strings.SplitSeq(letters, "") {
 		c, err := s.ch.PublishWithDeferredConfirm(exchange, key, false, false,
 			amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(l), Headers: amqp.Table{"x-deduplication-header": l}})
 		if testmust.Succeed(s.T, err); !c.Wait() {

@@ -95,7 +95,7 @@ func TestRestart(t *testing.T) {
 	if n := publish(t, url); n != 1 {
 		t.Errorf("%d messages after a restart, want 1", n)
 	}
-	for _, listener := range strings.Fields("stream mqtt stomp web_amqp web_mqtt web_stomp http admin") {
+	for listener := range strings.FieldsSeq("stream mqtt stomp web_amqp web_mqtt web_stomp http admin") {
 		conn, err := net.Dial("tcp", b.Addr(0, listener))
 		check(t, err)
 		check(t, conn.Close())

@@ -231,11 +231,10 @@ func address(field func(*Config) *string, off string) kind {
 
 func checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
-	var wrong *net.AddrError
 	if _, numeric := strconv.ParseUint(address, 10, 16); numeric == nil {
 		return fmt.Errorf("%q is not host:port, did you mean 127.0.0.1:%s?", address, address)
 	}
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*net.AddrError](err); ok {
 		return fmt.Errorf("%q is not host:port (%s)", address, wrong.Err)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || port != strconv.FormatUint(n, 10) {

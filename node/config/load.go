@@ -77,8 +77,7 @@ func (p Presets) Load(fs *pflag.FlagSet) (*Config, error) {
 		}
 	}
 	c, err := build(v, p, func(k *Key) Source { return sourceOf(v, fs, k) })
-	var wrong Errors
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[Errors](err); ok {
 		problems = append(problems, wrong...)
 	}
 	if len(problems) > 0 {

@@ -356,8 +356,7 @@ func writeHolder(f *os.File, run uint64) error {
 
 func unusable(path, text string, err error) *Error {
 	cause := err
-	var pathErr *os.PathError
-	if errors.As(err, &pathErr) {
+	if pathErr, ok := errors.AsType[*os.PathError](err); ok {
 		err = pathErr.Err
 		_, missing := os.Lstat(pathErr.Path)
 		if errors.Is(err, os.ErrPermission) && missing == nil && filepath.Dir(pathErr.Path) == path {

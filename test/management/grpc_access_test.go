@@ -147,7 +147,7 @@ func allows(rule, tag string, inVHost bool) bool {
 	if slices.Contains(has, "administrator") {
 		return true
 	}
-	for _, one := range strings.Split(rule, "|") {
+	for one := range strings.SplitSeq(rule, "|") {
 		need, vhost := strings.CutSuffix(one, "+vhost")
 		if slices.Contains(has, need) && (!vhost || inVHost) {
 			return true

@@ -17,8 +17,7 @@ import (
 func TestWatchEvents(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	stream, err := adminv1.NewWatchServiceClient(r.local).WatchEvents(ctx, &adminv1.WatchEventsRequest{Patterns: []string{"queue.*", "connection.#"}})
 	must(t, err)
 	_, err = stream.Header() // from now on nothing is missed
@@ -41,8 +40,7 @@ func TestWatchEvents(t *testing.T) {
 func TestWatchRates(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	w := adminv1.NewWatchServiceClient(r.local)
 	stream, err := w.WatchRates(ctx, &adminv1.WatchRatesRequest{Interval: durationpb.New(100_000_000)})
 	must(t, err)

@@ -79,7 +79,7 @@ func TestOrder(t *testing.T) {
 			"channels":    "name vhost user node state confirm transactional consumer_count prefetch_count global_prefetch_count messages_unacknowledged number message_stats.deliver",
 			"exchanges":   "name vhost type durable auto_delete internal policy message_stats.publish_in",
 		} {
-			for _, by := range strings.Fields(columns) {
+			for by := range strings.FieldsSeq(columns) {
 				for _, reverse := range []string{"false", "true"} {
 					sort := "sort=" + by + "&sort_reverse=" + reverse
 					want := r.names("/api/" + list + "?" + sort)

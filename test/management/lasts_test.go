@@ -219,7 +219,7 @@ func meaningOf(field string, v reflect.Value) string {
 // fieldNames expands "Queue: ID Name" to Queue.ID and Queue.Name.
 func fieldNames(list string) (names []string) {
 	kind := ""
-	for _, word := range strings.Fields(list) {
+	for word := range strings.FieldsSeq(list) {
 		if name, ok := strings.CutSuffix(word, ":"); ok {
 			kind = name
 		} else {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -52,9 +53,7 @@ func (s cramped) connect(node int) (*old.Connection, *old.Channel) {
 // queue declares a quorum queue, unless the arguments say otherwise, and binds it with the key t.
 func (s cramped) queue(name, exchange string, arguments old.Table) {
 	all := old.Table{"x-queue-type": "quorum"}
-	for key, value := range arguments {
-		all[key] = value
-	}
+	maps.Copy(all, arguments)
 	must(s.ch.QueueDeclare(name, true, false, false, false, all))
 	s.ok(s.ch.QueueBind(name, "t", exchange, false, nil))
 }

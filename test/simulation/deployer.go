@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -367,9 +368,7 @@ func declareSideBySide(c visit, files []*topology) error {
 	for _, t := range slices.Backward(files) {
 		i := slices.IndexFunc(t.file["queues"], func(o object) bool { return o["name"] == cappedByArguments })
 		arguments := amqp.Table{}
-		for key, value := range t.file["queues"][i]["arguments"].(object) {
-			arguments[key] = value
-		}
+		maps.Copy(arguments, t.file["queues"][i]["arguments"].(object))
 		arguments["x-queue-type"] = string(t.queues[cappedByArguments])
 		if text := fmt.Sprint(arguments); len(declared) < 2 && !slices.Contains(declared, text) {
 			declared = append(declared, text)

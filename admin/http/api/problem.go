@@ -52,8 +52,7 @@ func withoutCode(text string) string { return amqpCode.ReplaceAllString(text, ""
 
 // problemOf translates an error of the admin API.
 func (c *call) problemOf(err error) *problem {
-	var p *problem
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*problem](err); ok {
 		return p
 	}
 	text := status.Convert(err).Message()

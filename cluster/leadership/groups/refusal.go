@@ -51,8 +51,7 @@ var transient = []error{
 // Refuse converts err to a Refusal of what, if err is transient or is itself a Refusal. It returns
 // other errors, and nil, unchanged.
 func Refuse(what, err error) error {
-	var r *Refusal
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*Refusal](err); ok {
 		return &Refusal{what, r.Reason, r.Later, r.Cause}
 	}
 	for _, p := range transient {

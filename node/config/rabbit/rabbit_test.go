@@ -195,7 +195,7 @@ func TestMeanings(t *testing.T) {
 		got, err := test.given.settings(t)
 		must(t, err)
 		want := map[string]string{"notes": ""}
-		for _, pair := range strings.Fields(test.want) {
+		for pair := range strings.FieldsSeq(test.want) {
 			key, value, _ := strings.Cut(pair, "=")
 			want[key] = value
 		}
