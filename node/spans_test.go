@@ -121,6 +121,7 @@ func TestSpansWithoutCollector(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}))
 	t.Cleanup(server.Close)
+	t.Setenv("OTEL_BSP_EXPORT_TIMEOUT", "1000") // for so long a batch is sent again
 	ch, stats := startTraced(t, "http/protobuf", server.Listener.Addr())
 	deliveries := ch.work("q")
 	pass := func() {

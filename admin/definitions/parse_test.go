@@ -28,7 +28,7 @@ func TestBadFiles(t *testing.T) {
 		{"line break in a string", "{\"us\ners\": 1}", `f.json:1:5: the control character 0x0a in a string; write it as \u000a`},
 		{"Latin-1", "{\"users\": [{\"name\": \"Gr\xfc\xdfe\"}]}", `f.json:1:24: the byte 0xfc in a string is not UTF-8; save the file as UTF-8`},
 		{"column in characters", `{"ää": tru}`, `f.json:1:8: found "t", want a JSON value`},
-		{"escape", `{"a": "\x"}`, `f.json:1:7: "\"\\x\"" has an escape that JSON does not know: invalid character 'x' in string escape code`},
+		{"escape", `{"a": "\x"}`, `f.json:1:7: "\"\\x\"" has an escape that JSON does not know: invalid escape sequence ` + "`\\x` in string"},
 		{"surrogate", `{"a": "x\ud800"}`, `f.json:1:9: "\\ud800" is half of a character; write both halves`},
 		{"number", `{"a": 01}`, `f.json:1:7: "01" is no number of JSON`},
 		{"nested", `{"a": ` + strings.Repeat("[", 200), `f.json:1:106: nested deeper than 100 levels`},
