@@ -4,7 +4,7 @@
 #
 #   test/clients/apps/install.sh DIR
 set -euo pipefail
-keycloak=26.8.4
+keycloak=26.7.3
 dependency=org.apache.maven.plugins:maven-dependency-plugin:3.11.0
 export JAVA_TOOL_OPTIONS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
