@@ -21,7 +21,7 @@ function revealCut({ currentTarget: name }: { currentTarget: HTMLElement }) {
 export function RowLink({ href, name }: { href: string; name: string }) {
   const [, start, end] = /^([ -~]{12,})([ -~]{14})$/.exec(name) ?? [] // other scripts may join letters, or run from the right
   return end
-    ? <a class="row" href={href} title={name} aria-label={name}><span class="name">{start}</span><span>{end}</span></a>
+    ? <a class="row" href={href} title={name} data-end={end}><span class="name">{start}<span class="redrawn">{end}</span></span></a>
     : <a class="row" href={href}><Name>{name}</Name></a>
 }
 
