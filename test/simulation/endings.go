@@ -216,19 +216,25 @@ var recopied = regexp.MustCompile(`a queue is copied again.* vhost=(\S+).*`)
 
 // checkRecopies requires a cause for each copy that was replaced. A former primary has not stored its
 // transient messages, so its restart leaves holes in their queues, and in those of their links. A standby
-// that is interrupted between a deleted queue and its successor reports the successor's copy as gone.
+// that is interrupted between a deleted queue and its successor reports the successor's copy as gone. A former
+// primary stores what its full disk has refused only in its first round as a standby.
 func (p *pair) checkRecopies(log string) {
-	var restarted bool
+	const firstRound = 2 * time.Second
+	restarts := parts{kill, killAll, powerCut, blackout, restart, laggingPowerCut, laggingBlackout}
+	var restarted, atOnce bool
 	p.Locked(func() {
-		if i := slices.IndexFunc(p.Incidents, func(i *contract.Incident) bool { return part(i.Name) == switchover }); i >= 0 {
-			since := contract.Span{From: p.Incidents[i].From, To: contract.Never}
-			restarted = p.during(since, kill, killAll, powerCut, blackout, restart, laggingPowerCut, laggingBlackout)
+		for _, i := range p.Incidents {
+			if part(i.Name) == switchover {
+				restarted = restarted || p.during(contract.Span{From: i.From, To: contract.Never}, restarts...)
+				atOnce = atOnce || p.during(contract.Span{From: i.To, To: i.To + firstRound}, restarts...)
+			}
 		}
 	})
 	again := recopied.FindAllStringSubmatch(log, -1)
 	unexplained := slices.ContainsFunc(again, func(m []string) bool {
 		lane := p.Lanes[strings.TrimSuffix(m[1], upstreamSuffix)]
-		holes := restarted && lane.has(transient)
+		_, queue, _ := strings.Cut(m[0], " queue=")
+		holes := restarted && lane.has(transient) || atOnce && strings.Contains(log, `their publishers were told" queue=`+queue+" ")
 		successor := lane.has(deletions) && strings.HasSuffix(m[0], "its copy is gone\" vhost="+m[1]+" queue="+secondQueue)
 		return !holes && !successor
 	})

@@ -52,7 +52,7 @@ var rules = map[string]string{
 	"resumes":      "After a failed switchover one of the clusters serves again.",
 	"refuses":      "A standby refuses clients.",
 	"catches up":   "After the faults the standby has the primary's definitions and messages.",
-	"copied again": "A queue is copied anew only after a rejoin, its deletion, or a restart of a former primary with transient messages.",
+	"copied again": "A queue is copied anew only after a rejoin, its deletion, or a restart of a former primary with unstored messages.",
 	"token":        "A message that goes from queue to queue is always in one of them.",
 	"vault":        "A queue without consumers keeps each message through all changes of the primary.",
 	"vault once":   "It has a message twice only after a rescue or a hand-back.",

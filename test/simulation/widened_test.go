@@ -38,6 +38,12 @@ var widened = map[string]func(p *pair, planted bool){
 		p.suffer(restart, "n1")
 		p.checkRecopies("a queue is copied again vhost=a\na queue is copied again vhost=a-upstream\n" + given(planted, "a queue is copied again vhost=b\n"))
 	},
+	"copied again, after a full disk": func(p *pair, planted bool) {
+		p.suffer(switchover)
+		time.Sleep(time.Second + given(planted, 5*time.Second))
+		p.suffer(blackout, "f1")
+		p.checkRecopies(`msg="their publishers were told" queue=vault queue_id=1` + "\na queue is copied again vhost=a queue=vault\n")
+	},
 	"copied again, after a deletion": func(p *pair, planted bool) {
 		const gone = `msg="a queue is copied again, because its copy is gone" vhost=a queue=`
 		p.Lanes = map[string]parts{"a": {classic, deletions}}
