@@ -16,7 +16,7 @@
 //
 // A seed alone does not fix the order of goroutines. SCHEDULE is a second seed for that and for all
 // other chance, and builds the tests with an overlay for Go's runtime (package overlay). The same
-// seeds then give the same history in about nine cases of ten, which TestSameHistory measures. A
+// seeds then give the same history in about seven cases of ten, which TestSameHistory measures. A
 // change to the code may give another, so try a fix with -schedules=20. That flag also applies to
 // TestSaved. A schedule switches goroutines only where they wait or yield, so only a run without
 // one can meet a data race.

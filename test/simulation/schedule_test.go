@@ -52,7 +52,7 @@ func (tr trial) command() string {
 	return fmt.Sprintf("make simulate SEEDS=1 SCHEDULE=%d SIMULATE='%s%s'", max(tr.Schedule, 1), flags, given(!tr.replays(), " -schedules 20"))
 }
 
-// TestSameHistory runs each seed twice with one schedule. Some chance remains, for about one seed in
+// TestSameHistory runs each seed twice with one schedule. Some chance remains, for about three seeds in
 // ten. An overlay that no longer works leaves hardly any pair equal.
 func TestSameHistory(t *testing.T) {
 	if *firstSchedule == 0 {
