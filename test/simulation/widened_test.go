@@ -40,7 +40,7 @@ var widened = map[string]func(p *pair, planted bool){
 	},
 	"copied again, after a full disk": func(p *pair, planted bool) {
 		p.suffer(switchover)
-		time.Sleep(time.Second + given(planted, 5*time.Second))
+		time.Sleep(time.Second + given(planted, 5*time.Second)) // fake time: within the first round, or after it
 		p.suffer(blackout, "f1")
 		p.checkRecopies(`msg="their publishers were told" queue=vault queue_id=1` + "\na queue is copied again vhost=a queue=vault\n")
 	},
