@@ -21,7 +21,7 @@ const (
 	tagBatch                // first number, and for each message: record, number of targets, targets
 	tagCounter              // the last number given to a message
 	tagTombstone            // topic, client, connection, time
-	tagWill                 // client, connection, node, run, delay, due, succeeded, data
+	tagWill                 // client, connection, node, run, listed, delay, due, stage, data
 	tagParked               // digest, first number, count, revision, and the rest is Waiting.Data; meta.FeatureParked
 )
 

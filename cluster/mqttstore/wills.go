@@ -40,7 +40,24 @@ type will struct {
 	due       int64
 	succeeded bool // the client has a later connection
 	data      []byte
-	taken     bool // the engine publishes it; not stored
+	taken     bool // the engine publishes it; stored only by seizeWill
+}
+
+// The stages of a stored will. Releases up to 0.7.0 read willSeized as willSucceeded.
+const (
+	willKept = iota
+	willSucceeded
+	willSeized
+)
+
+func (w *will) stage() uint64 {
+	switch {
+	case w.taken:
+		return willSeized
+	case w.succeeded:
+		return willSucceeded
+	}
+	return willKept
 }
 
 // wills is guarded by Engine.mu.
@@ -66,18 +83,20 @@ func (e *Engine) findWill(by Author) *will {
 }
 
 func (e *Engine) loadWill(p place, f fields) {
-	e.addWill(&will{place: p, by: Author{f.number(), f.number()}, run: meta.Owner{Node: string(f.bytes()), Incarnation: f.number()},
-		listed: f.number(), delay: time.Duration(f.number()), due: int64(f.number()), succeeded: f.number() != 0, data: f.bytes()})
+	w := &will{place: p, by: Author{f.number(), f.number()}, run: meta.Owner{Node: string(f.bytes()), Incarnation: f.number()},
+		listed: f.number(), delay: time.Duration(f.number()), due: int64(f.number())}
+	stage := f.number()
+	w.succeeded, w.data = stage != willKept, f.bytes()
+	e.addWill(w)
+	if stage == willSeized {
+		e.takeWill(w)
+	}
 }
 
 // saveWill writes w, which is new or has changed.
 func (e *Engine) saveWill(w *will) {
-	succeeded := uint64(0)
-	if w.succeeded {
-		succeeded = 1
-	}
 	value := appendBytes(appendNumbers([]byte{tagWill}, w.by.Client, w.by.Connection), []byte(w.run.Node))
-	value = appendBytes(appendNumbers(value, w.run.Incarnation, w.listed, uint64(w.delay), uint64(w.due), succeeded), w.data)
+	value = appendBytes(appendNumbers(value, w.run.Incarnation, w.listed, uint64(w.delay), uint64(w.due), w.stage()), w.data)
 	e.unlistWill(w)
 	e.opts.Log.Submit(e.values.put(&w.place, value))
 	w.data = value[len(value)-len(w.data):] // shares the log's copy
@@ -173,14 +192,11 @@ func (e *Engine) succeed(by Author, resumes bool) (pending bool) {
 		case w.taken:
 		case resumes && w.delay > 0 && !w.succeeded && (w.due == 0 || w.due > now):
 			e.dropWill(w)
-		default:
-			if !w.succeeded {
-				w.succeeded = true
-				e.saveWill(w)
-			}
-			if ended || !e.opts.Nodes.Reachable(w.run.Node) {
-				e.takeWill(w)
-			}
+		case ended || !e.opts.Nodes.Reachable(w.run.Node):
+			e.seizeWill(w)
+		case !w.succeeded:
+			w.succeeded = true
+			e.saveWill(w)
 		}
 		pending = pending || w.taken
 	}
@@ -234,11 +250,19 @@ func (e *Engine) watchWills() bool {
 	}
 	for w := range s.succeeded {
 		if !e.opts.Nodes.Reachable(w.run.Node) {
-			e.takeWill(w)
+			e.seizeWill(w)
 		}
 	}
 	s.watched = len(s.byRun) > 0
 	return s.watched
+}
+
+// seizeWill takes over the will of a client that has connected again. Its node may still run, and then
+// forgets the will when it learns of this. So later leaders must publish it even if they reach that node.
+func (e *Engine) seizeWill(w *will) {
+	w.succeeded, w.taken = true, true
+	e.saveWill(w)
+	e.takeWill(w)
 }
 
 // takeWill has w published and then deleted.

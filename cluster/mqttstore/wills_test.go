@@ -115,6 +115,31 @@ func TestWillsOfLostNode(t *testing.T) {
 	})
 }
 
+// A node that is told of a takeover neither publishes the will nor revokes it.
+func TestTakenWillOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	for _, silentFirst := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			w, l := &world{away: silentFirst, stuck: true}, new(recorder)
+			e := w.lead(t, l, nil)
+			check := op{Kind: opCheckWill, By: Author{1, 1}}
+			e.keep(1, "moved", 0)
+			e.do(op{Kind: opSucceed, By: Author{1, 2}})
+			w.change(func() { w.away = true })
+			w.after(time.Second)
+			w.change(func() { w.away = false })
+			want(t, "the first leader's answer to the node", e.do(check).Refusal, ErrClaimed)
+
+			e.Stop()
+			e = w.lead(t, l, nil)
+			want(t, "the next leader's answer", e.do(check).Refusal, ErrClaimed)
+			w.change(func() { w.stuck = false })
+			want(t, "published", w.after(time.Second), []string{"moved"})
+			want(t, "states", len(l.states()), 0)
+		})
+	}
+}
+
 func TestWillsAreBounded(t *testing.T) {
 	t.Parallel()
 	e, half := lead(t, new(recorder), nil), strings.Repeat("x", 2000)

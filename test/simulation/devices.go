@@ -140,10 +140,18 @@ func (w *world) mortalDevices(p part) workload {
 		},
 		finish: func() {
 			w.retryWills(all, visit)
+			w.await("will", w.storesNoWill)
 			w.awaitUnless(func() bool { return w.WillsDue(heir, all, arrivals) })
 		},
 		check: func() { w.CheckWills(heir, all, arrivals) },
 	}
+}
+
+// storesNoWill fails if the store has a will although all devices have left. It would publish that
+// when the device's node next restarts.
+func (w *world) storesNoWill() error {
+	stats, err := w.members()[0].Node().Broker().MQTT().Store().Stats(string(wills))
+	return cmp.Or(err, unless(stats.Wills == 0, "all devices have left, and the store still has %d wills", stats.Wills))
 }
 
 // live keeps a connection for a while, unless the broker ends it.
