@@ -201,6 +201,16 @@ var tolerances = map[string]tolerance{
 		s.pass(Message{ID: "c"}, 31)
 		s.strike(Crash, either(planted, "own", "other"), 11)
 	}},
+	"the node of an overdue consumer holds messages back": {"back", Traits{Type: Quorum, RequeuesToBack: true, Lease: 2 * time.Second}, false, func(s *sample, planted bool) {
+		s.requeue(1)
+		s.pass(Message{ID: "c"}, 31)
+		overdue := s.pass(Message{ID: "held"}, 10)
+		overdue.By = &Connection{Span: Span{0, Never}, Node: "other", Prefetch: 1}
+		if !planted {
+			overdue.To = at(30).To
+			s.Deliveries = append(s.Deliveries, &Delivery{Span: at(12), ID: "held", By: s.consumer, Marked: true, Outcome: Acked})
+		}
+	}},
 }
 
 func TestWidenedRulesFindPlanted(t *testing.T) {
