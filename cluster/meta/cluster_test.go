@@ -47,6 +47,7 @@ type network struct {
 	groups     map[string]*Group // those that run
 	transports map[string]*raft.InmemTransport
 	cut        map[string]bool // by link
+	silent     string          // a member that never answers a forwarded request
 }
 
 func link(a, b string) string { return min(a, b) + " " + max(a, b) }
@@ -185,11 +186,24 @@ func (n *network) forward(ctx context.Context, from, to string, request []byte) 
 	if g == nil {
 		return nil, fmt.Errorf("%w: %s cannot reach %s", ErrNotSent, from, to)
 	}
+	n.mu.Lock()
+	silent := n.silent == to
+	n.mu.Unlock()
+	if silent {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	response, err := g.HandleForward(ctx, request)
 	if n.peer(from, to) == nil {
 		return nil, errLost
 	}
 	return response, err
+}
+
+func (n *network) silence(id string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.silent = id
 }
 
 // isolate cuts or restores all links of a member.

@@ -33,8 +33,12 @@ func (fs *futures) close() {
 	fs.closed = true
 }
 
-// awaitFuture calls ask and waits until its future resolves or ctx ends.
+// awaitFuture calls ask and waits until its future resolves or ctx ends. If ctx has ended
+// already it asks nothing, because Shutdown would not wait for that future.
 func (g *Group) awaitFuture(ctx context.Context, ask func() raft.Future) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
+	}
 	if !g.futures.add() {
 		return ErrShutdown
 	}

@@ -292,7 +292,9 @@ func (g *Group) handOver(ctx context.Context, to string) error {
 	case len(others) == 0:
 		return fmt.Errorf("%w: there is no other voter", ErrNoSuccessor)
 	}
-	candidates := g.probe(ctx, others)
+	asking, cancel := halfTime(ctx) // a silent member must leave time for the transfer
+	defer cancel()
+	candidates := g.probe(asking, others)
 	if len(candidates) == 0 {
 		return fmt.Errorf("%w: none of %d other voters answers", ErrNoSuccessor, len(others))
 	}
@@ -319,6 +321,14 @@ func (g *Group) handOver(ctx context.Context, to string) error {
 		}
 	}
 	return fmt.Errorf("%w: %w", ErrNoSuccessor, errs)
+}
+
+// halfTime returns a context that ends halfway to the deadline of ctx, if that has one.
+func halfTime(ctx context.Context) (context.Context, context.CancelFunc) {
+	if end, ok := ctx.Deadline(); ok {
+		return context.WithTimeout(ctx, time.Until(end)/2)
+	}
+	return context.WithCancel(ctx)
 }
 
 // resign makes another voter start an election because this node cannot write its log. The

@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -136,6 +138,35 @@ func TestTransferLeadership(t *testing.T) {
 			if err := last.TransferLeadership(timeout(t, 5*time.Second), ""); !errors.Is(err, ErrNoSuccessor) && !errors.Is(err, ErrNotLeader) {
 				t.Errorf("nobody is left: %v", err)
 			}
+		}
+	})
+}
+
+func TestSilentMemberLeavesTimeForATransfer(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []time.Duration{transferTimeout, transferTimeout / 4} {
+		onFakeTime(t, func(t *testing.T) {
+			net := newCluster(t, 3)
+			lead := net.leader()
+			net.silence(net.follower().opts.NodeID)
+			if err := lead.TransferLeadership(timeout(t, limit), ""); err != nil {
+				t.Errorf("within %v: %v, want a new leader", limit, err)
+			}
+		})
+	}
+}
+
+// Shutdown waits for no future once its time is up, and Raft never resolves one that comes later.
+func TestNoRequestToRaftAfterItsDeadline(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T) {
+		g := newCluster(t, 1).leader()
+		err := g.awaitFuture(timeout(t, 0), func() raft.Future {
+			t.Error("Raft is asked")
+			return g.raft.VerifyLeader()
+		})
+		if !errors.Is(err, ErrTimeout) {
+			t.Errorf("got %v, want %v", err, ErrTimeout)
 		}
 	})
 }
