@@ -40,7 +40,7 @@ func (g *Group) Distrust() error {
 
 func (g *Group) runFence() {
 	for {
-		g.fence.Run(g.raft, g.quit)
+		g.fence.Run(g.raft, g.commits, g.quit)
 		if !tasks.Await(g.distrusted, g.quit) {
 			return
 		}

@@ -236,7 +236,7 @@ func Open(o Options) (*Group, error) {
 	}
 	g.background.Go(func() {
 		fenced := g.fence.Raised()
-		g.fence.Run(g.raft, g.stop)
+		g.fence.Run(g.raft, g.transport, g.stop)
 		if m := g.Members(); (len(m) == 1 || o.Alone) && slices.Contains(m, Member{o.Node, true}) {
 			g.Stand() // the only voter need not wait for the election timeout
 		}

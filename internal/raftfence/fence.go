@@ -183,9 +183,14 @@ func (r *record) refuse(command any) (any, error) {
 // pollEvery is the interval between surveys, and between checks of the last log entry.
 const pollEvery = 100 * time.Millisecond
 
+// Inbox passes messages to a member's Raft, past [Fence.Admit]. *raftpulse.Transport implements it.
+type Inbox interface {
+	Inject(command any, cancel <-chan struct{}) <-chan raft.RPCResponse
+}
+
 // Run attaches the fence to r, and performs the survey and the catch-up. It returns once the fence
 // is lowered or stop is closed. A request in flight may outlive it until the transport is closed.
-func (f *Fence) Run(r *raft.Raft, stop <-chan struct{}) {
+func (f *Fence) Run(r *raft.Raft, inbox Inbox, stop <-chan struct{}) {
 	f.raft.Store(r)
 	for began := time.Now(); f.Raised(); {
 		if err := f.step(r, began, stop); err != nil {
@@ -195,6 +200,12 @@ func (f *Fence) Run(r *raft.Raft, stop <-chan struct{}) {
 		if !tasks.SleepUnless(stop, pollEvery) {
 			return
 		}
+	}
+	// The member has no vote up to the surveyed term. If no leader has told Raft of that term, each term
+	// on the way there would cost an election timeout, and no other member may have a log that can win.
+	// A vote request of that term sets it, and is not granted.
+	if term := f.state.Load().Term; r.CurrentTerm() < term {
+		inbox.Inject(&raft.RequestVoteRequest{RPCHeader: header, Term: term}, stop)
 	}
 }
 

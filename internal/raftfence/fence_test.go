@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/raftpulse"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
@@ -114,6 +115,19 @@ func TestFloorOfUnsureMemberExpires(t *testing.T) {
 	})
 }
 
+// The others have held elections while this member was down. It may not vote in their terms.
+func TestStandsAtOnceAfterTheSurveyedTerm(t *testing.T) {
+	for _, state := range []record{{Cause: Unsure, Surveyed: true, Term: 50}, {Term: 50}} {
+		synctest.Test(t, func(t *testing.T) {
+			_, r := startSole(t, state, 0)
+			time.Sleep(3 * raft.DefaultConfig().HeartbeatTimeout) // on synctest's clock
+			if r.State() != raft.Leader || r.CurrentTerm() != state.Term+1 {
+				t.Errorf("%+v: it is a %v in term %d, want the leader of the next term", state, r.State(), r.CurrentTerm())
+			}
+		})
+	}
+}
+
 func TestWhileCatchingUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := startSole(t, record{Cause: Lost, Surveyed: true, Term: 3, Floor: position{3, 9}}, 0)
@@ -146,11 +160,12 @@ func startSole(t *testing.T, state record, patience time.Duration) (*Fence, *raf
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := raft.NewRaft(config, &raft.MockFSM{}, store, f.Stable(), snapshots, transport)
+	inbox := raftpulse.NewTransport(transport, f.Admit, func() error { return nil })
+	r, err := raft.NewRaft(config, &raft.MockFSM{}, store, f.Stable(), snapshots, inbox)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { r.Shutdown() })
-	go f.Run(r, t.Context().Done())
+	t.Cleanup(func() { _ = r.Shutdown().Error() }) // that closes the transport
+	go f.Run(r, inbox, t.Context().Done())
 	return f, r
 }
