@@ -9,9 +9,9 @@ import (
 )
 
 // holdbackTransport blocks AppendEntries to an unreachable member until it is reachable again.
-// Otherwise Raft would back off exponentially, and a returning node would wait up to ten seconds
-// for the entries that it missed. Heartbeats pass: their backoff is short, and Raft needs their
-// results.
+// A returning node needs the entries that it missed before it can serve. Without this it would get
+// them only after the leader's next heartbeat (see package raftpulse), or after a dial has timed
+// out. Heartbeats pass: their backoff is short, and Raft needs their results.
 type holdbackTransport struct {
 	raft.Transport
 	nodes *nodes

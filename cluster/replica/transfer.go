@@ -62,6 +62,7 @@ type outgoing struct {
 	packer *packer // nil unless the transfer is packed
 	ahead  *state  // see deleted; nil until it is needed
 	closed func()  // called by Close after a complete transfer; may be nil
+	over   bool    // Close was called
 }
 
 func newOutgoing(m *member, s *state) *outgoing {
@@ -131,7 +132,12 @@ func (o *outgoing) deleted(b queueBlock) bool {
 	return !o.ahead.uses(b)
 }
 
+// Close ends the transfer. Further calls do nothing.
 func (o *outgoing) Close() error {
+	if o.over {
+		return nil
+	}
+	o.over = true
 	if o.closed != nil && len(o.rest) == 0 && o.sent == len(o.blocks) {
 		o.closed()
 	}

@@ -10,7 +10,8 @@ import (
 )
 
 // Transport wraps a member's Raft transport. It installs [Guard], and lets the owner filter
-// incoming messages, inject local ones, and keep the member from campaigning.
+// incoming messages, inject local ones, and keep the member from campaigning. It also keeps Raft's
+// backoff short while another member is away (outage.go).
 type Transport struct {
 	raft.Transport
 	admit func(*raft.RPC) bool
@@ -22,6 +23,7 @@ type Transport struct {
 	passing    tasks.Mutex // makes Raft see messages in the order of their admission
 	forwarding sync.WaitGroup
 	close      sync.Once
+	outages    outages
 }
 
 // NewTransport wraps inner, which it closes in Close.
@@ -31,6 +33,7 @@ type Transport struct {
 // returns an error, outgoing vote and pre-vote requests fail with it.
 func NewTransport(inner raft.Transport, admit func(*raft.RPC) bool, unfit func() error) *Transport {
 	t := &Transport{Transport: inner, admit: admit, unfit: unfit, inbox: make(chan raft.RPC), stop: make(chan struct{})}
+	t.outages.byMember = map[raft.ServerID]*outage{}
 	if direct, ok := inner.(interface{ SetAppendHandler(func(raft.RPC)) }); ok {
 		direct.SetAppendHandler(t.pass)
 	}
