@@ -345,13 +345,22 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 	case d.By.To <= held+c.clockError() && (c.RealTime || d.To > by || d.Outcome == Open): // the consumer has left with it
 	case d.By.Err != nil && d.By.To <= read+c.clockError(): // or was sent away
 	case c.doubts(unfitNode, node).touch(unsafe) && (c.RealTime || d.By.To <= c.storedBy(held)+lateTime):
-	// A stall can leave a node behind. It then reads no settlements, until it sends its clients away.
-	case d.By.Err != nil && c.doubts(unfitNode, node).cover(Span{held, d.By.To}):
+	case c.leftUnread(d, held):
 	case c.outlived(d, by), c.doubts(lostDisk, node).touch(Span{d.From, by}), c.doubts(lostSettlement, node).touch(unsafe):
 	default:
 		return false
 	}
 	return true
+}
+
+// leftUnread reports whether the connection of d has ended with a settlement, sent at the given time,
+// that its node has not read. A stall can leave a node behind. It then reads nothing until it sends its
+// clients away, and does not notice those that have left by then.
+func (c *checker) leftUnread(d *Delivery, sent time.Duration) bool {
+	return slices.ContainsFunc(c.doubts(unfitNode, d.By.Node), func(w Span) bool {
+		sentAway := d.By.Err != nil || w.To-w.From >= stallTimeout+lateTime
+		return sentAway && w.From <= sent && d.By.To <= w.To
+	})
 }
 
 // outlived reports whether the lease of a delivery may have ended by then.

@@ -87,6 +87,11 @@ var tolerances = map[string]tolerance{
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")
 	}},
+	"a client leaves a stalled node that is about to send it away": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.sendAway(10)
+		s.consumer.To, s.consumer.Err = at(16).From, nil
+		s.Incidents[0].To = either(planted, at(20), at(17)).From
+	}},
 	"a switchover after a rejoin hands classic queues back": {"again", Traits{Type: Classic}, true, func(s *sample, planted bool) {
 		s.strike(Stop|Refill, "other", 9)
 		s.strike(Switch, "other", 25)
