@@ -291,8 +291,12 @@ func (p *pair) awaitCopy(after time.Duration) error {
 	})
 }
 
-// switchTime is the timeout of a switchover. One takes up to some 200 round trips within a site.
-func (s scenario) switchTime() time.Duration { return max(10*time.Second, 700*s.linkDelay()) }
+// switchTime is the timeout of a switchover. One takes up to some 200 round trips within a site. It
+// stops the primary only after a round that finds each queue copied, so queues that come and go add rounds.
+func (s scenario) switchTime() time.Duration {
+	delays := time.Duration(700 + given(s.plans(temporaries...), 300))
+	return max(10*time.Second, delays*s.linkDelay())
+}
 
 func (p *pair) switchOver(e event, from, to *site) error {
 	if err := p.awaitCopy(0); err != nil {
