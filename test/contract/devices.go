@@ -85,7 +85,8 @@ func (h *History) nodeLost(w *Will, until time.Duration) bool {
 func (h *History) mayLoseWill(q *Queue, w *Will) bool {
 	c, sent := newChecker(h, q), Span{w.Ended, w.Ended + willTime}
 	orphan := h.nodeLost(w, sent.To)
-	for _, wait := range c.doubts(heldSettlement, "") { // the node has the will until its queue has a leader
+	// The node has the will until its queue has a leader.
+	for _, wait := range slices.Concat(c.doubts(heldSettlement, ""), c.doubts(noLeader, "")) {
 		orphan = orphan || wait.Overlaps(sent) && h.nodeLost(w, wait.To)
 	}
 	if orphan { // another node publishes it, once there is a majority

@@ -92,6 +92,12 @@ var tolerances = map[string]tolerance{
 		s.consumer.To, s.consumer.Err = at(16).From, nil
 		s.Incidents[0].To = either(planted, at(20), at(17)).From
 	}},
+	"an unstored will waits for a leader until its node is lost": {"will", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.hold(Crash, "other", 12, 16)
+		s.hold(Crash, "third", 12, 26)
+		s.strike(Crash, "own", either[time.Duration](planted, 27, 35))
+		s.CheckWills(&s.Queue, []*Will{{ID: "will", Node: "own", Connect: at(14), Ended: at(20).From}}, nil)
+	}},
 	"a switchover after a rejoin hands classic queues back": {"again", Traits{Type: Classic}, true, func(s *sample, planted bool) {
 		s.strike(Stop|Refill, "other", 9)
 		s.strike(Switch, "other", 25)
