@@ -165,6 +165,11 @@ var tolerances = map[string]tolerance{
 		seen := &Sighting{Span: either(planted, at(45), at(47)), Found: Present}
 		s.CheckTemporary(&Temporary{Lifetime: Expiring, Uses: []*Use{{Begin: at(38), End: at(40)}}, Sightings: []*Sighting{seen}})
 	}},
+	"a new leader waits for the consumers of a node that was cut off": {"expiring ends", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.hold(Isolate, "own", 20, 30)
+		seen := &Sighting{Span: either(planted, at(41), at(43)), Found: Present}
+		s.CheckTemporary(&Temporary{Lifetime: Expiring, Uses: []*Use{{Begin: at(37), End: at(39)}}, Sightings: []*Sighting{seen}, Takeovers: seconds(35)})
+	}},
 	"a standby keeps its copy of a deleted queue": {"undone once", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.strike(Switch, "own", 20)
 		deleted, twice := either(planted, at(10), at(8)), slices.Repeat(s.Deliveries[:1], 2)

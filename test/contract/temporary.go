@@ -113,13 +113,21 @@ func (h *History) mayLinger(t *Temporary, last *Use, s *Sighting) bool {
 			return true
 		}
 	case Expiring: // its expiry starts again with each leader
-		if tookOver(t.Takeovers, Span{last.Begin.To + travelTime, s.To}) {
+		if tookOver(t.Takeovers, Span{last.Begin.To + travelTime, s.To}) || h.awaitsUnknown(t, s) {
 			return true
 		}
 	case Exclusive:
 		return false
 	}
 	return h.AwaitsClients(s.Span)
+}
+
+// awaitsUnknown reports whether t may still count as used at s, because it has got a leader since a node
+// fell silent. That leader looks once a second whether the time for the node's clients is over.
+func (h *History) awaitsUnknown(t *Temporary, s *Sighting) bool {
+	return slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
+		return i.Effect&splits != 0 && s.From-returnTime-time.Second-DeletionTime <= i.To && tookOver(t.Takeovers, Span{i.From, s.To})
+	})
 }
 
 // AwaitsClients reports whether a node that was unfit may still keep its unused queues during s.
