@@ -91,6 +91,8 @@ func (k *restoredKeys) Done(op *block.Op, err error) {
 				}
 			}
 		}})
+	} else if q.opts.Replicated {
+		err = ErrUnavailable // the next leader can take them
 	}
 	k.done <- err
 }

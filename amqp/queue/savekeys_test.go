@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -24,5 +25,19 @@ func TestRestoredKeysResumeTheirTTL(t *testing.T) {
 	})
 	if want := [3]bool{true, false, false}; known != want {
 		t.Errorf("the young key, the old one, and the young one later are known: %v, want %v", known, want)
+	}
+}
+
+// A restore begins again only after ErrUnavailable.
+func TestKeysForADeposedLeaderCanBeRestoredAgain(t *testing.T) {
+	l := newEpochLog()
+	q := leading(l, func(o *Options) { o.Deduplication = byID })
+	defer q.Drop()
+	q.Begin()
+	l.flush(q)
+	l.end(0)
+	entry := dedup.AppendEntry(nil, dedup.Entry{Key: dedup.Key{1}, Time: time.Now().UnixMilli()})
+	if _, err := q.Restorer().AddKeys(entry, 0); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("got %v, want %v", err, ErrUnavailable)
 	}
 }
