@@ -68,13 +68,13 @@ func (s *outages) release(id raft.ServerID, over bool) {
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
 	err := t.Transport.AppendEntries(id, to, m, answer)
 	heartbeat := m.PrevLogEntry == 0 && len(m.Entries) == 0
-	if err != nil && !heartbeat {
-		if answered := t.outages.fail(id); answered != nil && t.awaitAnswer(id, m.Term, answered) {
-			err = t.Transport.AppendEntries(id, to, m, answer) // an idle Raft would wait for its CommitTimeout
-		}
-	}
-	if err == nil {
+	switch {
+	case err == nil:
 		t.outages.release(id, !heartbeat)
+	case !heartbeat:
+		if answered := t.outages.fail(id); answered != nil {
+			t.awaitAnswer(id, m.Term, answered)
+		}
 	}
 	return err
 }
@@ -95,22 +95,20 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, m *
 	return err
 }
 
-// awaitAnswer waits until answered is closed. It returns false if the leader of term has no more use
-// for the member.
-func (t *Transport) awaitAnswer(id raft.ServerID, term uint64, answered <-chan struct{}) bool {
+// awaitAnswer waits until answered is closed, or until the leader of term has no more use for the member.
+func (t *Transport) awaitAnswer(id raft.ServerID, term uint64, answered <-chan struct{}) {
 	poll := time.NewTicker(outagePoll)
 	defer poll.Stop()
 	for t.leads(id, term) {
 		select {
 		case <-answered:
-			return t.leads(id, term)
+			return
 		case <-t.stop:
-			return false
+			return
 		case <-poll.C:
 		}
 	}
 	t.outages.release(id, true)
-	return false
 }
 
 // leads reports whether this member is the leader of term, and id is in its group.
