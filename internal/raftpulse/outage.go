@@ -42,7 +42,8 @@ func (s *outages) fail(id raft.ServerID) <-chan struct{} {
 		s.byMember[id] = new(outage)
 	}
 	o := s.byMember[id]
-	if o.failures++; o.failures <= quickFailures {
+	o.failures++
+	if o.failures <= quickFailures {
 		return nil
 	}
 	if o.answered == nil {

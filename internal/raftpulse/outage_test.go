@@ -13,6 +13,8 @@ import (
 	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
+// These tests run on the clock of synctest, where a sleep takes no time.
+
 func succeed(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -84,7 +86,7 @@ func wrappedGroup(t *testing.T) (leader *wrappedMember, followers []*wrappedMemb
 			time.Sleep(time.Minute) // for what Raft does not wait for
 		})
 	}
-	time.Sleep(time.Minute)
+	time.Sleep(time.Minute) // for the first election
 	for _, m := range all {
 		if m.raft.State() == raft.Leader {
 			leader = m
@@ -142,9 +144,9 @@ func TestHeldRequestEndsWithItsUse(t *testing.T) {
 			leader, followers := wrappedGroup(t)
 			away := followers[0]
 			cut(leader.member, away.member)
-			time.Sleep(time.Minute)
+			time.Sleep(time.Minute) // until a request is held back
 			succeed(t, end(leader.raft, away.LocalAddr(), followers[1].LocalAddr()).Error())
-			time.Sleep(2 * timeout)
+			time.Sleep(2 * timeout) // for its next poll, and the last heartbeat
 			if late := leader.heartbeats(away.member, func() { time.Sleep(time.Minute) }); len(late) > 0 {
 				t.Errorf("%s: %d more heartbeats", name, len(late))
 			}
