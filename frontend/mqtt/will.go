@@ -119,6 +119,9 @@ func (c *conn) publishWill(stopping <-chan struct{}) bool {
 			return c.routeWill(ctx, m, stopping)
 		})
 		cancel()
+		if err == mqttstore.ErrClaimed { // the store may have taken the will over since the check
+			return !w.stored.TakenOver()
+		}
 		unfit := errors.Is(err, frontend.ErrUnfit)
 		if unfit && tasks.SleepUnless(stopping, unfitPause) {
 			continue
@@ -212,7 +215,7 @@ func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) clus
 				}
 			})
 		}
-		if err != nil {
+		if err != nil && err != mqttstore.ErrClaimed {
 			t.warn(log, vhost, err)
 		}
 	}
@@ -222,7 +225,8 @@ func (t *storedWill) warn(log *slog.Logger, vhost string, cause error) {
 	log.Warn("will is refused or not confirmed", "user", t.User.Name, "vhost", vhost, "name", t.Client, "cause", cause)
 }
 
-// publish retains and routes a will. For ifOwned, see mqttstore.Client.RetainWill.
+// publish retains and routes a will. It returns mqttstore.ErrClaimed if the client is back and has said
+// so on this topic, or if ifOwned is set and the store has taken the will over.
 func (t *storedWill) publish(ctx context.Context, a *cluster.Access, vhost string, by mqttstore.Author, ifOwned bool,
 	route func(context.Context, frontend.Message) error) error {
 	if err := mqttsession.Of(a).CheckMQTTWill(t.Exchange, t.Topic); err != nil {
@@ -234,11 +238,16 @@ func (t *storedWill) publish(ctx context.Context, a *cluster.Access, vhost strin
 	if !t.Retain {
 		stored <- nil
 	} else {
-		a.MQTTStore().RetainWill(vhost, string(t.Topic), retainedRecord(&r), by, ifOwned, func(err error) { stored <- err })
+		a.MQTTStore().RetainWill(vhost, string(t.Topic), retainedRecord(&r), by, ifOwned, func(err error) {
+			if err != mqttstore.ErrClaimed {
+				err = storeError(err)
+			}
+			stored <- err
+		})
 		select { // see held
 		case err := <-stored:
 			if err == mqttstore.ErrClaimed {
-				return nil // the client is back and has said so on this topic, or the store has taken over
+				return err
 			}
 			stored <- err
 		case <-time.After(storePatience):
@@ -249,11 +258,11 @@ func (t *storedWill) publish(ctx context.Context, a *cluster.Access, vhost strin
 		return err
 	}
 	if len(stored) > 0 { // route may have outlasted ctx
-		return storeError(<-stored)
+		return <-stored
 	}
 	select {
 	case err := <-stored:
-		return storeError(err)
+		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
