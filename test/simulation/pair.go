@@ -341,10 +341,8 @@ func (p *pair) promote(e event, from, to *site) error {
 		}
 		time.Sleep(upTo(rng, 3*time.Second))
 	}
-	for _, n := range p.nodesOf(to) {
-		record.Nodes = append(record.Nodes, n.Name)
-	}
-	p.Locked(func() { p.Promotion = record })
+	p.Locked(func() { p.Promotion, record.Nodes = record, to.names() })
+	defer p.Locked(func() { record.Nodes = append(record.Nodes, to.names()...) }) // one may have joined
 	return p.Record(incident(promotion), func() error {
 		err := p.insist(e, to, func(n *testcluster.Node) error {
 			running := n.Node()

@@ -71,6 +71,14 @@ func (w *world) nodesOf(s *site) (nodes []*testcluster.Node) {
 	return nodes
 }
 
+// names returns those of the nodes. The caller holds the lock.
+func (s *site) names() (names []string) {
+	for _, n := range s.nodes {
+		names = append(names, n.Name)
+	}
+	return names
+}
+
 func (w *world) admin() *testcluster.Admin { return w.members()[0].Admin() }
 
 // log returns what the nodes of all sites have logged.
