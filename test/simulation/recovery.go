@@ -90,15 +90,31 @@ func (w *world) awaitEmpty() {
 }
 
 // awaitArrival waits while messages are missing. The final check reports those that never come.
+// A consumer that commits each message needs a round trip for it, so one that is still busy gets more time.
 func (w *world) awaitArrival(missing func(*contract.Queue) bool) {
 	for _, q := range w.Queues {
-		_ = eventually(func() error {
-			w.noteWitnessed()
-			w.Lock()
-			defer w.Unlock()
-			return unless(!missing(q), "messages are missing")
-		})
+		for range 3 {
+			if w.awaitArrivalAt(q, missing) == nil || !w.delivers(q) {
+				break
+			}
+		}
 	}
+}
+
+func (w *world) awaitArrivalAt(q *contract.Queue, missing func(*contract.Queue) bool) error {
+	return eventually(func() error {
+		w.noteWitnessed()
+		w.Lock()
+		defer w.Unlock()
+		return unless(!missing(q), "messages are missing")
+	})
+}
+
+// delivers reports whether a consumer of q has got a message within the last second.
+func (w *world) delivers(q *contract.Queue) bool {
+	w.Lock()
+	defer w.Unlock()
+	return len(q.Deliveries) > 0 && w.Now()-q.Deliveries[len(q.Deliveries)-1].From < time.Second
 }
 
 // restoredSuffix ends the name of a virtual host that is restored from a backup.

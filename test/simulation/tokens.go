@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -149,7 +150,11 @@ func (r *ring) audit(before time.Duration) {
 		r.Judge("token", last >= from, false, "%s is gone at %v; the primary last passed it on at %v", p.ID, from, last)
 	}
 	r.await("relay", r.linkedDirectly)
-	vault, err := r.admin().GetMessages(r.call(), &adminv1.GetMessagesRequest{Vhost: string(tokenRing), Name: vaultQueue, Count: 10_000,
+	var gets int
+	r.Locked(func() { gets = len(r.deposits) })
+	ctx, cancel := context.WithTimeout(r.t.Context(), patience/2+time.Duration(4*gets)*r.step()) // each get is a request to the leader
+	defer cancel()
+	vault, err := r.admin().GetMessages(ctx, &adminv1.GetMessagesRequest{Vhost: string(tokenRing), Name: vaultQueue, Count: 10_000,
 		AckMode: adminv1.AckMode_ACK_MODE_REQUEUE})
 	r.require("vault", err)
 	held := map[string]int{}
