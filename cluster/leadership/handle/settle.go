@@ -289,12 +289,14 @@ func (c *consumer) settlement(h Leader, o queue.Outcome, ranges []queue.Range) *
 // settleAgain returns the settlements to resend to a new leader. An awaited ack or reject fails if
 // another consumer now holds the message. It does not fail if the message is gone, because an
 // earlier leader may have committed it. A requeue does not fail either, since it is meant to let
-// others have the message. mu is held.
+// others have the message. A message that has come again may have several settlements, but was
+// claimed once, so only the first is sent. mu is held.
 func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	h := t.to
 	var none, gone, taken offsets.Set
-	addAll(&none, t.void)
-	addAll(&taken, t.taken)
+	fetched := q.loose.All() // by gets that are yet to be settled
+	addAll(&none, slices.Concat(t.void, fetched))
+	addAll(&taken, slices.Concat(t.taken, fetched))
 	keep := q.settled.list[:0]
 	for _, s := range q.settled.list {
 		set, lost := &none, &taken
@@ -306,6 +308,9 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 		rest := without(s.ranges, set)
 		if s.unsent = false; s.repeated {
 			rest = nil
+		}
+		if s.by == nil {
+			addAll(&none, rest)
 		}
 		if s.failed != nil && isFinal(s.outcome) && count(without(s.ranges, lost)) < count(s.ranges) {
 			s.failed(queue.ErrUnavailable)
