@@ -52,7 +52,8 @@ const (
 // be above the upper one of those, by more than the slack. It returns both.
 //
 // The middle third must lie between them. A single step is no leak: a reused buffer, such as the
-// journal's, keeps the size of its largest batch, and batches grow when the machine is busy.
+// journal's, keeps the size of its largest batch, and batches grow when the machine is busy. Nor
+// is it a leak if a late round is back among the early ones.
 func (f figure) grown(rounds []float64) (before, after float64, yes bool) {
 	rounds = rounds[min(warmUp, len(rounds)):]
 	third := len(rounds) / 3
@@ -62,7 +63,8 @@ func (f figure) grown(rounds []float64) (before, after float64, yes bool) {
 	early, late := slices.Sorted(slices.Values(rounds[:third])), slices.Sorted(slices.Values(rounds[len(rounds)-third:]))
 	before, after = early[third-1-third/4], late[third/4]
 	middle := slices.Sorted(slices.Values(rounds[third : 2*third]))[third/4]
-	return before, after, after-before > f.slack && min(middle-early[third/4], after-middle) > f.slack/2
+	steady := min(middle-early[third/4], after-middle) > f.slack/2
+	return before, after, after-before > f.slack && steady && late[0] > before
 }
 
 // TestSoakFindsGrowth has small leaks in the rounds of five minutes, in figures that go up and
@@ -92,6 +94,9 @@ func TestSoakFindsGrowth(t *testing.T) {
 		}
 		if before, after, yes := f.grown(leaking); !yes {
 			t.Errorf("%s: a leak was not found, from %v to %v", f.name, before/f.unit, after/f.unit)
+		}
+		if _, _, yes := f.grown(append(leaking, sound[0])); yes {
+			t.Errorf("%s: what is given back is no leak", f.name)
 		}
 	}
 }
