@@ -13,6 +13,7 @@ import (
 
 // A device leaves a node that is cut off, and the store takes its retained will over. The node learns
 // that only when it tries to retain the will. Until the store has published it, a later leader needs it.
+// The cluster runs on fake time, so the sleeps take none, and do not depend on the machine.
 func TestNodeLeavesASeizedWillToTheStore(t *testing.T) {
 	withOutage(t, func(o outage) {
 		connect := func(n *testcluster.Node, id string) *testmqtt.Client {
