@@ -34,7 +34,7 @@ type wills struct {
 	mu   sync.Mutex
 	runs map[meta.Owner]context.Context // see runContext
 	// unrevoked holds the wills to revoke again, by vhost. Each key has one goroutine.
-	unrevoked map[string][]mqttstore.Author
+	unrevoked map[string][]mqttstore.Revocation
 }
 
 // PublishWillsBy sets the function for the stores that this node leads. Their wills wait until then.
@@ -232,9 +232,18 @@ func (w *StoredWill) TakenOver() bool {
 	return w.wills.withStore(w.vhost, func() { err = w.wills.store.CheckWill(w.vhost, w.by) }) && err == mqttstore.ErrClaimed
 }
 
-// End stops the attempts to store the will. With revoke it deletes the will, if need be in the
-// background. Otherwise the store publishes it.
-func (w *StoredWill) End(revoke bool) {
+// WillEnd says what becomes of a stored will when its node is done with it.
+type WillEnd int
+
+// The ends of a will.
+const (
+	LeaveWill       WillEnd = iota // the store publishes it
+	RevokeWill                     // it is deleted
+	RevokeOwnedWill                // it is deleted unless the store has taken it over
+)
+
+// End stops the attempts to store the will. It revokes it in the background if need be.
+func (w *StoredWill) End(end WillEnd) {
 	if w == nil {
 		return
 	}
@@ -244,20 +253,21 @@ func (w *StoredWill) End(revoke bool) {
 		if <-w.done; w.unwatch != nil {
 			w.unwatch()
 		}
-		if revoke && w.tried && ws.store.RevokeWills(w.vhost, w.by) != nil {
-			ws.revokeLater(ws.tasks, ws.store.RevokeWills, w.vhost, w.by)
+		r := mqttstore.Revocation{By: w.by, IfOwned: end == RevokeOwnedWill}
+		if end != LeaveWill && w.tried && ws.store.RevokeWills(w.vhost, r) != nil {
+			ws.revokeLater(ws.tasks, ws.store.RevokeWills, w.vhost, r)
 		}
 	})
 }
 
 // revokeLater repeats revoke until it succeeds or the node stops. The wills of a vhost share the calls.
-func (ws *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Author) error, vhost string, by mqttstore.Author) {
+func (ws *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Revocation) error, vhost string, r mqttstore.Revocation) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if ws.unrevoked == nil {
-		ws.unrevoked = map[string][]mqttstore.Author{}
+		ws.unrevoked = map[string][]mqttstore.Revocation{}
 	}
-	ws.unrevoked[vhost] = append(ws.unrevoked[vhost], by)
+	ws.unrevoked[vhost] = append(ws.unrevoked[vhost], r)
 	if len(ws.unrevoked[vhost]) > 1 {
 		return
 	}

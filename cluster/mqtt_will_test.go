@@ -30,10 +30,10 @@ func TestFailedRevocationsShareOneGoroutine(t *testing.T) {
 		s, running, calls, answers := new(wills), tasks.New(), make(chan int), make(chan error)
 		add := func(n int) {
 			for i := range n {
-				s.revokeLater(running, func(_ string, list ...mqttstore.Author) error {
+				s.revokeLater(running, func(_ string, list ...mqttstore.Revocation) error {
 					calls <- len(list)
 					return <-answers
-				}, "/", mqttstore.Author{Client: 1, Connection: uint64(i)})
+				}, "/", mqttstore.Revocation{By: mqttstore.Author{Client: 1, Connection: uint64(i)}})
 			}
 		}
 		expect := func(n, meanwhile int, answer error) {

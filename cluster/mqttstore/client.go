@@ -93,10 +93,10 @@ func (c *Client) CheckWill(vhost string, by Author) error {
 }
 
 // RevokeWills deletes wills. It returns the first error.
-func (c *Client) RevokeWills(vhost string, list ...Author) (err error) {
+func (c *Client) RevokeWills(vhost string, list ...Revocation) (err error) {
 	done := make(chan error, len(list))
-	for _, by := range list {
-		c.submit(vhost, op{Kind: opRevokeWill, By: by}, func(_ result, err error) { done <- err })
+	for _, r := range list {
+		c.submit(vhost, op{Kind: opRevokeWill, By: r.By, IfOwned: r.IfOwned}, func(_ result, err error) { done <- err })
 	}
 	for range list {
 		err = cmp.Or(err, <-done)

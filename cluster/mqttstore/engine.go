@@ -192,7 +192,9 @@ func (e *Engine) serve(ops []op) []result {
 				r.Refusal = ErrClaimed
 			}
 		case opRevokeWill:
-			e.dropWill(e.findWill(o.By))
+			if !o.IfOwned || e.owned(o.By) != nil {
+				e.dropWill(e.findWill(o.By))
+			}
 		default:
 			r.Refusal = errUnknown
 		}

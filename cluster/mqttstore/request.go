@@ -22,7 +22,7 @@ const (
 	opSucceed                // By, Will.Resumes -> Pending
 	opDelayWill              // By, Will.Delay
 	opCheckWill              // By
-	opRevokeWill             // By
+	opRevokeWill             // By, IfOwned
 	opTake                   // Take -> Taken
 )
 
@@ -141,6 +141,13 @@ type Will struct {
 	Delay   time.Duration
 	Resumes bool   // the connection has resumed a session
 	Data    []byte // for Options.PublishWill
+}
+
+// Revocation deletes the will of a connection.
+type Revocation struct {
+	By Author
+	// IfOwned spares a will that the store has taken over. Leaders up to 0.7.0 ignore it.
+	IfOwned bool
 }
 
 // Retained is a retained message. Record is encoded, and must not be modified.

@@ -88,7 +88,7 @@ func TestWillsOfLostNode(t *testing.T) {
 		for client, name := range map[uint64]string{5: "delayed", 6: "resumed", 7: "replaced", 8: "gone before"} {
 			e.keep(client, name, time.Minute)
 		}
-		e.do(op{Kind: opRevokeWill, By: Author{2, 1}})
+		e.do(op{Kind: opRevokeWill, By: Author{2, 1}, IfOwned: true})
 		want(t, "a takeover from a running node is pending", succeed(3, false), false)
 		step("beside a running node", time.Hour)
 		want(t, "for the node to publish", check(1)+check(3), "")
@@ -115,7 +115,7 @@ func TestWillsOfLostNode(t *testing.T) {
 	})
 }
 
-// A node that is told of a takeover neither publishes the will nor revokes it.
+// A node that is told of a takeover does not publish the will.
 func TestTakenWillOutlastsItsLeader(t *testing.T) {
 	t.Parallel()
 	for _, silentFirst := range []bool{true, false} {
@@ -129,6 +129,7 @@ func TestTakenWillOutlastsItsLeader(t *testing.T) {
 			w.after(time.Second)
 			w.change(func() { w.away = false })
 			want(t, "the first leader's answer to the node", e.do(check).Refusal, ErrClaimed)
+			e.do(op{Kind: opRevokeWill, By: check.By, IfOwned: true})
 
 			e.Stop()
 			e = w.lead(t, l, nil)

@@ -94,44 +94,46 @@ func (c *conn) bequeath() {
 	w := c.will
 	c.Outlast(func(stopping <-chan struct{}) {
 		defer c.claimed.Release()
+		end := cluster.RevokeWill
 		switch {
 		case w.revoked:
 		case c.Cause() == errGivenUp:
-			w.stored.End(false)
-			return
-		case !c.awaitWill(stopping):
-		case !c.publishWill(stopping):
-			w.stored.End(false)
-			return
+			end = cluster.LeaveWill
+		case c.awaitWill(stopping):
+			end = c.publishWill(stopping)
 		}
-		w.stored.End(true)
+		w.stored.End(end)
 	})
 }
 
-// publishWill tries until the node is fit to route the will. It returns false if that is left to the store.
-func (c *conn) publishWill(stopping <-chan struct{}) bool {
+// publishWill tries until the node is fit to route the will. It returns what becomes of the store's copy.
+func (c *conn) publishWill(stopping <-chan struct{}) cluster.WillEnd {
 	for w := c.will; !w.stored.TakenOver(); {
 		if c.Metadata().Pairing().Role > meta.Yielding { // the client has gone on at the new primary
-			return true
+			return cluster.RevokeWill
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
 		err := w.publish(ctx, c.Cluster, c.VHost, c.author(), w.stored.Stored(), func(ctx context.Context, m frontend.Message) error {
 			return c.routeWill(ctx, m, stopping)
 		})
 		cancel()
-		if err == mqttstore.ErrClaimed { // the store may have taken the will over since the check
-			return !w.stored.TakenOver()
+		switch err {
+		case nil:
+			return cluster.RevokeWill
+		case mqttstore.ErrClaimed: // the client is back, or the store has taken the will over since the check
+			return cluster.RevokeOwnedWill
 		}
 		unfit := errors.Is(err, frontend.ErrUnfit)
 		if unfit && tasks.SleepUnless(stopping, unfitPause) {
 			continue
 		}
-		if err != nil {
-			w.warn(c.Log, c.VHost, err)
+		w.warn(c.Log, c.VHost, err)
+		if unfit || err == context.Canceled {
+			break
 		}
-		return !unfit && err != context.Canceled
+		return cluster.RevokeOwnedWill
 	}
-	return false
+	return cluster.LeaveWill
 }
 
 // routeWill waits for the confirm of a will, so that the store keeps its copy until then. When ctx
