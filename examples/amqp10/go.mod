@@ -5,6 +5,6 @@ go 1.27.0
 require github.com/rabbitmq/rabbitmq-amqp-go-client v0.4.0
 
 require (
-	github.com/Azure/go-amqp v1.7.0 // indirect
+	github.com/Azure/go-amqp v1.8.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 )
