@@ -12,6 +12,8 @@ type cursor struct {
 	blk    *memBlock     // caches the block of offset, or nil
 	free   readyListHeap // the ready lists that any consumer may take from
 	soon   readyListHeap // the ready lists of committing groups
+
+	withheld withheldGroups
 }
 
 // candidate is a message that can be delivered now. Its block is in memory.

@@ -65,7 +65,11 @@ func (q *Queue) leaving() (n int, bytes int64) {
 		n = q.consumers.ready.credit(ready, maxRun)
 	}
 	if q.backlog.withheld > 0 {
-		n = max(n, q.consumers.ready.credit(q.backlog.uncommitted(), maxCredit))
+		free := q.backlog.uncommitted()
+		if blocked {
+			free = max(free-q.groups.blockedWithheld(), 0)
+		}
+		n = max(n, q.consumers.ready.credit(free, maxCredit))
 	}
 	n = q.throttle.allow(n)
 	if !q.may(expectConsumers) || n == 0 {

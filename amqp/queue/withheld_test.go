@@ -178,3 +178,47 @@ func TestGetWaitsForWithheldMessage(t *testing.T) {
 		}
 	})
 }
+
+// Consumers have room for all, but only get what the groups admit. The rest fills the queue.
+func TestLimitCountsWithheldMessagesOfBlockedGroups(t *testing.T) {
+	const limit, burst = 4, 20
+	for name, c := range map[string]struct {
+		keys, held, delivered, ready int
+		inFlight                     int32
+		noAck                        bool
+	}{
+		"one group":           {keys: 1, inFlight: 1, delivered: 1, ready: limit},
+		"a held group":        {keys: 1, inFlight: 1, held: 1, delivered: 1, ready: limit},
+		"three in flight":     {keys: 2, inFlight: 3, held: 1, delivered: 6, ready: limit},
+		"free groups":         {keys: burst, inFlight: 1, delivered: burst},
+		"no group":            {inFlight: 1, delivered: burst},
+		"no acknowledgements": {keys: 1, inFlight: 1, noAck: true, delivered: burst},
+	} {
+		t.Run(name, func(t *testing.T) {
+			set, s, log := NoSettings, newSink(), newScriptLog()
+			set.MaxLength, set.Overflow, set.Groups = limit, RejectPublish, &Grouping{By: "routing-key", MaxInFlight: c.inFlight}
+			q := New(Options{ID: 1, Durable: true, Log: log, Settings: set})
+			defer q.Stop()
+			if err := q.Consume(&Consumer{Receiver: s, NoAck: c.noAck}); err != nil {
+				t.Fatal(err)
+			}
+			for id := range burst {
+				r := rec(uint64(id), 16, true)
+				if r.RoutingKey = nil; c.keys > 0 {
+					r.RoutingKey = []byte{byte('a' + id%c.keys)}
+				}
+				p := &Publication{SenderRetains: true, Batch: &Batch{Complete: func(*Batch) {}}}
+				p.Block.Append(r)
+				p.Batch.Add()
+				q.Publish(p)
+				if settled(q); id < c.held {
+					log.flush(q)
+				}
+			}
+			log.flush(q)
+			if delivered, ready := len(s.taken()), status(t, q).Ready; delivered != c.delivered || ready != c.ready {
+				t.Errorf("%d messages are delivered and %d ready, want %d and %d", delivered, ready, c.delivered, c.ready)
+			}
+		})
+	}
+}
