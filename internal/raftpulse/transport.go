@@ -3,6 +3,7 @@ package raftpulse
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -108,12 +109,27 @@ func (t *Transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
 	})
 }
 
-// RequestVote implements raft.Transport.
+// firstVotePause separates the requests to one voter in the first election of a group.
+const firstVotePause = 50 * time.Millisecond
+
+// RequestVote implements raft.Transport. In a group that has never had a leader it repeats a failed
+// request, because the voter may be about to open. Raft would ask again only after its election timeout.
 func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, m *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
-	if err := t.unfit(); err != nil {
-		return err
+	for began := time.Now(); ; {
+		if err := t.unfit(); err != nil {
+			return err
+		}
+		err := t.Transport.RequestVote(id, to, m, response)
+		if err == nil || m.LastLogIndex != 1 || !tasks.SleepUnless(t.stop, firstVotePause) || !t.stands(m.Term, began) {
+			return err
+		}
 	}
-	return t.Transport.RequestVote(id, to, m, response)
+}
+
+// stands reports whether this member is still a candidate in an election of term that has not timed out.
+func (t *Transport) stands(term uint64, began time.Time) bool {
+	r := t.member.Load()
+	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term && time.Since(began) < r.ReloadableConfig().ElectionTimeout
 }
 
 // CanPreVote reports whether the wrapped transport supports pre-votes. If not, the owner must set

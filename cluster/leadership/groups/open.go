@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -155,37 +154,10 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 	if err == nil {
 		p.alone.Store(nil)
 	}
-	if err == nil && members != nil && member.Standing().Last <= 1 { // it has never had a leader
-		g.opts.Tasks.Spawn(func() { g.electFirstLeader(member, def) })
+	if err == nil && len(members) > 1 && def.Preferred == g.node && member.Standing().Last <= 1 {
+		member.Stand() // the group has never had a leader; a sole member stands by itself
 	}
 	return member, err
-}
-
-// firstElectionTime is how long a new group may lack a leader before another member asks the
-// preferred one to campaign again. Its first campaign may have started before the voters were open.
-const firstElectionTime = 300 * time.Millisecond
-
-// electFirstLeader makes the preferred leader of a new group campaign without waiting for an
-// election timeout.
-func (g *Groups) electFirstLeader(member *replica.Group, def *meta.ReplicaGroup) {
-	if def.Preferred == g.node {
-		if len(def.Founders) > 1 { // a sole member has already campaigned on opening
-			member.Stand()
-		}
-		return
-	}
-	others := slices.DeleteFunc(slices.Clone(def.Founders), func(m string) bool { return m == def.Preferred })
-	if others[0] != g.node {
-		return
-	}
-	for began := time.Now(); time.Since(began) < firstElectionTime; time.Sleep(firstElectionTime / 10) {
-		if member.Leader() != "" {
-			return
-		}
-	}
-	if err := member.Elect(def.Preferred); err != nil {
-		g.opts.Logger.Debug("the node that is to lead a new group could not be asked to do so yet", "group", def.ID, "error", err)
-	}
 }
 
 func (g *Groups) transport(id uint64) raft.Transport {
