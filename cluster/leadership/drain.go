@@ -36,13 +36,11 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 	l.draining.Lock()
 	defer l.draining.Unlock()
 	if _, err := l.cluster.Propose(ctx, meta.SetDraining{Node: l.cluster.NodeID(), Draining: true}); err != nil {
-		return err
+		return notBegunError{err}
 	}
 	l.log.Info("node is being drained", "node", l.cluster.NodeName(l.cluster.NodeID()))
 	l.opts.Host.Draining(ctx)
-	l.opts.Host.Refuse(true)
-	//lint:ignore ST1005 clients know this text from RabbitMQ
-	l.opts.Host.CloseConnections(func(uint64, string, string) bool { return true }, errors.New(maintenance))
+	l.dismissClients()
 	if l.network == nil || l.cluster.Alone() {
 		return nil
 	}
@@ -61,6 +59,18 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 		l.awaitSuccessors(ctx)
 	}
 	return errors.Join(failed...)
+}
+
+// notBegunError is why a drain has done nothing.
+type notBegunError struct{ error }
+
+func (e notBegunError) Unwrap() error { return e.error }
+
+// dismissClients closes the listeners and the connections.
+func (l *Leaders) dismissClients() {
+	l.opts.Host.Refuse(true)
+	//lint:ignore ST1005 clients know this text from RabbitMQ
+	l.opts.Host.CloseConnections(func(uint64, string, string) bool { return true }, errors.New(maintenance))
 }
 
 // awaitSuccessors waits until the moved queues have resumed on their new nodes. If this node

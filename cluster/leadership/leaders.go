@@ -123,7 +123,7 @@ type Leaders struct {
 	closing atomic.Bool
 	// stopping is set before the first engine stops.
 	stopping atomic.Bool
-	// draining serializes Drain and Resume.
+	// draining serializes Drain, Resume and depart.
 	draining  tasks.Mutex
 	balancing balancing
 	// stuckTime is the constant of that name, except in tests.

@@ -37,7 +37,7 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 		// Fail before Drain disconnects any clients.
 		return 0, fmt.Errorf("%w; node %s leads %s and stays in the cluster", l.whyNoSuccessor(), n.DisplayName, durable.Text("durable queue"))
 	}
-	drained := l.Drain(ctx)
+	drained := l.drainToLeave(ctx)
 	// A shelf does not move, but ends by itself. Forget refuses to destroy one that takes longer.
 	for began := time.Now(); l.cluster.State().ShelvesOn(n.Name) > 0 && time.Since(began) < shelfTime && ctx.Err() == nil; {
 		tasks.Sleep(ctx, shelfPoll)
@@ -55,7 +55,7 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 			"or delete them before if they may be lost", drained, n.DisplayName)
 	default:
 		if err = l.replicas.Vacate(ctx); err == nil || force {
-			err = l.cluster.Forget(ctx, n, force && (!left.Empty() || l.cluster.State().ShelvesOn(n.Name) > 0))
+			err = l.depart(ctx, n, force && (!left.Empty() || l.cluster.State().ShelvesOn(n.Name) > 0))
 		}
 	}
 	if err != nil && l.cluster.State().Node(n.Name) != nil {
@@ -66,6 +66,27 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 	}
 	l.opts.Host.Removed(nil)
 	return moved, nil
+}
+
+// drainToLeave is Drain, but waits for a majority as the rest of Leave does.
+func (l *Leaders) drainToLeave(ctx context.Context) error {
+	for backoff := new(tasks.Backoff); ; {
+		err := l.Drain(ctx)
+		_, notBegun := errors.AsType[notBegunError](err)
+		passing := errors.Is(err, meta.ErrTimeout) || errors.Is(err, meta.ErrLeadershipLost)
+		if !notBegun || !passing || !backoff.Wait(ctx) {
+			return err
+		}
+	}
+}
+
+// depart removes this node, n. Changes do not wait for a removed node, so it would route the messages
+// of any client that has come since the drain by old bindings.
+func (l *Leaders) depart(ctx context.Context, n *meta.Node, force bool) error {
+	l.draining.Lock()
+	defer l.draining.Unlock()
+	l.dismissClients()
+	return l.cluster.Forget(ctx, n, force)
 }
 
 // movable counts the non-exclusive classic queues that this node leads, and the durable ones among
