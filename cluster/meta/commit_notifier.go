@@ -73,7 +73,7 @@ func (n *commitNotifier) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 	if err != nil {
 		return nil, err
 	}
-	return n.log.Pipeline(id, p), nil
+	return n.WithholdRemoval(id, n.log.Pipeline(id, p)), nil
 }
 
 // RequestVote implements raft.Transport. Every election needs it, whatever the pre-vote said.

@@ -59,7 +59,7 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress
 	if err != nil {
 		return nil, err
 	}
-	return pipeline{t.lag.Pipeline(id, t.followers.pace(id, p)), t.unfit, t.full}, nil
+	return pipeline{t.WithholdRemoval(id, t.lag.Pipeline(id, t.followers.pace(id, p))), t.unfit, t.full}, nil
 }
 
 type pipeline struct {

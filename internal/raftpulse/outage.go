@@ -67,6 +67,9 @@ func (s *outages) release(id raft.ServerID, over bool) {
 
 // AppendEntries implements raft.Transport.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
+	if err := t.awaitRemoval(id, m); err != nil {
+		return err
+	}
 	err := t.Transport.AppendEntries(id, to, m, answer)
 	heartbeat := m.PrevLogEntry == 0 && len(m.Entries) == 0
 	switch {

@@ -12,8 +12,8 @@ import (
 
 // Transport wraps a member's Raft transport. It installs [Guard], and lets the owner filter
 // incoming messages, inject local ones, and keep the member from campaigning. It also keeps Raft's
-// backoff short while another member is away (outage.go), and repeats the failed vote requests of a
-// group's first election.
+// backoff short while another member is away (outage.go), withholds a member's removal until it is
+// committed (removal.go), and repeats the failed vote requests of a group's first election.
 type Transport struct {
 	raft.Transport
 	admit func(*raft.RPC) bool
