@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // withoutPipelines makes a leader send each request by itself.
@@ -15,8 +17,8 @@ func (withoutPipelines) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// The leader fails during a removal that has reached none of those who stay.
-func TestLeaderFailsDuringARemoval(t *testing.T) {
+// eachWayToSend runs a test on a group of three, with pipelines and without.
+func eachWayToSend(t *testing.T, test func(*testing.T, *world)) {
 	for name, line := range map[string]func(*raft.InmemTransport) raft.Transport{
 		"pipelines":       nil,
 		"single requests": func(t *raft.InmemTransport) raft.Transport { return withoutPipelines{t} },
@@ -24,40 +26,39 @@ func TestLeaderFailsDuringARemoval(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := (&world{keep: longLog, line: line}).open(t, 1)
-				old, r := w.leader(nil)
-				stays, _ := w.followers()
-				op := put(0, 1, 16)
-				do(t, r, op)
-				time.Sleep(time.Second) // the followers have their pipelines then
-				w.stop(stays)
-				failed := make(chan error)
-				go func() {
-					_, err := old.group.Change([]string{old.id, stays.id}, nil)
-					failed <- err
-				}()
-				if <-failed == nil {
-					t.Fatal("the removal is committed without a majority")
-				}
-				w.stop(old)
-				w.start(stays)
-				if _, next := w.leader(nil); !has(next, op) {
-					t.Error("a confirmed block is lost")
-				}
+				w.leader(nil)
+				time.Sleep(time.Second) // on fake time; the followers have their pipelines then
+				test(t, w)
 			})
 		})
 	}
 }
 
+// The leader fails during a removal that has reached none of those who stay.
+func TestLeaderFailsDuringARemoval(t *testing.T) {
+	eachWayToSend(t, func(t *testing.T, w *world) {
+		old, r := w.leader(nil)
+		stays, _ := w.followers()
+		op := put(0, 1, 16)
+		do(t, r, op)
+		w.stop(stays)
+		if _, err := old.group.Change([]string{old.id, stays.id}, nil); err == nil {
+			t.Fatal("the removal is committed without a majority")
+		}
+		w.stop(old)
+		w.start(stays)
+		if _, next := w.leader(nil); !has(next, op) {
+			t.Error("a confirmed block is lost")
+		}
+	})
+}
+
 func TestRemovedMemberLearnsOfItsRemoval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := (&world{keep: longLog, line: func(t *raft.InmemTransport) raft.Transport { return withoutPipelines{t} }}).open(t, 1)
+	eachWayToSend(t, func(t *testing.T, w *world) {
 		leader, _ := w.leader(nil)
 		stays, goes := w.followers()
 		_, err := leader.group.Change([]string{leader.id, stays.id}, nil)
 		must(t, err)
-		time.Sleep(time.Second) // for the last request
-		if members := goes.group.Members(); len(members) != 2 {
-			t.Errorf("the removed member takes these for the members: %v", members)
-		}
+		testwait.Within(t, time.Second, "word of the removal", func() bool { return len(goes.group.Members()) == 2 })
 	})
 }

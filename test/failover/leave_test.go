@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
@@ -33,7 +32,7 @@ func TestLeaveDrainsOnceTheMajorityIsBack(t *testing.T) {
 		testmust.Succeed(t, declareHere(channelAt(c, leaving), "orders", "classic", 0))
 		c.Isolate(leaving)
 		left := beginLeave(t, leaving, true)
-		time.Sleep(8 * time.Second) // longer than the drain waits for its commit
+		time.Sleep(8 * time.Second) // on fake time; longer than the drain waits for its commit
 		c.Heal()
 		testmust.Succeed(t, <-left)
 		if c.Nodes[0].Broker().State().Queue("/", "orders") == nil {
@@ -50,8 +49,9 @@ func TestLeavingNodeHasNoClientsAtItsRemoval(t *testing.T) {
 		mend := startWithoutReplicas(t, heir) // holds the leave up after the drain
 		id := v.n.Broker().NodeID()
 		left := beginLeave(t, v.n, false)
-		testwait.Until(t, "the drain", func() bool { return strings.Contains(v.n.Log(), "node is being drained") })
-		time.Sleep(time.Second) // lets the drain close the listeners
+		testwait.Until(t, "the drain", func() bool {
+			return must(v.n.Admin().AdjustNode(t.Context(), &adminv1.AdjustNodeRequest{})).GetRefuseClients()
+		})
 		must(v.n.Admin().AdjustNode(t.Context(), &adminv1.AdjustNodeRequest{RefuseClients: new(false)}))
 		conn := must(c.DialAMQP(v.n.URL()))
 		defer conn.Close()
