@@ -26,20 +26,19 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) (rep
 		replaced = append(replaced, x)
 		return true
 	})
-	var vhosts []meta.Entity
+	var vhosts []*meta.VHost
 	var covered []*meta.Queue
 	for _, e := range obsolete {
 		switch e := e.(type) {
 		case *meta.VHost:
 			vhosts = append(vhosts, e)
 		case *meta.Queue:
-			if _, isKept := f.kept[e.ID]; !isKept && e.Lasts(f.path) && e.ID <= f.pair.CutOwn {
+			if _, isKept := f.kept[e.ID]; !isKept && f.covers(e) {
 				covered = append(covered, e)
 			}
 		}
 	}
-	// The next tenant must find nothing, so a vhost waits for no round.
-	if err := f.removeAll(ctx, r, vhosts); err != nil {
+	if err := f.removeTenants(ctx, r, own, vhosts); err != nil {
 		return nil, err
 	}
 	// The messages of the last complete round may have moved to queues that lag.
@@ -56,7 +55,9 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) (rep
 			continue
 		}
 		obsolete = append(obsolete, c)
-		if k.Cause.isLoss() && f.defs.AnyQueue(c.VHost, c.Name) != nil { // its messages are copied anew
+		copiedAnew := k.Cause.isLoss() && f.defs.AnyQueue(c.VHost, c.Name) != nil
+		mayHaveMoved := !k.Cause.isLoss() && f.pair.Report.Count > 0 // to a queue that still waits for its name
+		if copiedAnew || mayHaveMoved {
 			f.pair.forgetInstant()
 		}
 	}
@@ -67,6 +68,30 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) (rep
 		}
 	}
 	return replaced, f.removeAll(ctx, r, obsolete)
+}
+
+// covers reports whether the last complete round included a copy.
+func (f *follower) covers(c *meta.Queue) bool { return c.Lasts(f.path) && c.ID <= f.pair.CutOwn }
+
+// removeTenants deletes the vhosts that the primary has created again. The next tenant must find nothing,
+// so they wait for no round, although their messages may have moved to queues that lag.
+func (f *follower) removeTenants(ctx context.Context, r *round, own *meta.State, vhosts []*meta.VHost) error {
+	if len(vhosts) == 0 {
+		return nil
+	}
+	var list []meta.Entity
+	names := map[string]bool{}
+	for _, v := range vhosts {
+		list, names[v.Name] = append(list, v), true
+	}
+	covered := slices.DeleteFunc(slices.Collect(own.AllQueues()), func(c *meta.Queue) bool { return !names[c.VHost] || !f.covers(c) })
+	if len(f.withMessages(ctx, covered)) > 0 {
+		f.pair.forgetInstant()
+		if err := f.s.store(ctx, f.pair); err != nil {
+			return err
+		}
+	}
+	return f.removeAll(ctx, r, list)
 }
 
 // withMessages returns the IDs of the copies that may have messages that a consumer can take away.

@@ -156,11 +156,6 @@ var tolerances = map[string]tolerance{
 		s.Publishes[1].TTL, s.Deliveries[1].Span = either(planted, time.Minute, 0), at(17)
 		s.promote()
 	}},
-	"a successor lacks what was acknowledged before its queue was deleted": {"promoted", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
-		s.Deliveries[1].Span, s.Copies, s.Exits = at(17), map[string]int{"b": 1}, map[string]Exit{"b": {Consumed: seconds(17)}}
-		s.strike(Absent, "own", either[time.Duration](planted, 18, 22))
-		s.promote()
-	}},
 	"a successor lacks what retention has removed": {"promoted", Traits{Type: Stream}, false, func(s *sample, planted bool) {
 		s.MaxAge = either(planted, 5*time.Second, 0)
 		s.promote()

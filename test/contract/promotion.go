@@ -71,21 +71,10 @@ func (c *checker) checkPromoted() {
 		case c.MaxAge > 0 && p.From+c.MaxAge <= c.Promotion.Complete:
 		default:
 			// It may be the former primary that has given it up.
-			excused := c.trims() || c.givenUp(id) != noCause || c.mayEndOnItsWay(p) || c.mayVanish(p) || c.ackedBeforeDeletion(id)
+			excused := c.trims() || c.givenUp(id) != noCause || c.mayEndOnItsWay(p) || c.mayVanish(p)
 			c.judge("promoted", slices.ContainsFunc(seen, c.bySuccessor), excused, what, id)
 		}
 	}
-}
-
-// ackedBeforeDeletion reports whether a consumer of the former primary has acknowledged a message, and
-// its queue was then deleted before the promotion had ended. A standby deletes the copy once the other
-// queues have caught up, even if a new queue with that name keeps its instant from advancing.
-func (c *checker) ackedBeforeDeletion(id string) bool {
-	return slices.ContainsFunc(c.got[id], func(d *Delivery) bool {
-		return d.Outcome == Acked && slices.ContainsFunc(c.own, func(i *Incident) bool {
-			return i.Effect&Absent != 0 && d.To <= i.To && i.From <= c.Promotion.To
-		})
-	})
 }
 
 // checkRescued accounts for every confirmed message. A stream without retention must have it on the
