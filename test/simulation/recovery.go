@@ -83,9 +83,24 @@ func (w *world) backlog() error {
 	return cmp.Or(err, unless(len(list) == 0, "ready, unacknowledged, delayed and dead: %s", strings.Join(list, "; ")))
 }
 
+// delayed returns an error that names a lane's exchange that still delays messages, or nil if there is none.
+func (w *world) delayed() error {
+	for _, l := range w.lanes {
+		if !l.told.has(delays) {
+			continue
+		}
+		r, err := w.admin().GetExchange(w.call(), &adminv1.GetExchangeRequest{Vhost: l.source(), Name: entryExchange})
+		if held := r.GetExchange().GetMessagesDelayed(); err != nil || held > 0 {
+			return cmp.Or(err, fmt.Errorf("the exchange of lane %s delays %d messages", l.vhost, held))
+		}
+	}
+	return nil
+}
+
 // awaitEmpty waits until the consumers have emptied all queues.
 func (w *world) awaitEmpty() {
 	w.awaitArrival(w.Missing)
+	w.await("stuck", w.delayed) // a message that has an excuse is not missing, but may still come
 	w.await("stuck", w.backlog)
 }
 
