@@ -185,7 +185,12 @@ func (w *world) join() {
 		if err != nil {
 			err = eventually(n.Start) // as a service manager does
 		}
-		w.Locked(func() { w.nodes = append(slices.Clip(w.nodes), n) })
+		w.Locked(func() {
+			if p := w.Promotion; p != nil && w.Now() <= p.To && slices.Contains(p.Nodes, w.nodes[0].Name) {
+				p.Nodes = append(p.Nodes, n.Name) // before a client can find it
+			}
+			w.nodes = append(slices.Clip(w.nodes), n)
+		})
 		return err
 	}); err != nil {
 		w.Violate("operation", "join: %v", err)

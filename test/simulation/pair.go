@@ -342,7 +342,6 @@ func (p *pair) promote(e event, from, to *site) error {
 		time.Sleep(upTo(rng, 3*time.Second))
 	}
 	p.Locked(func() { p.Promotion, record.Nodes = record, to.names() })
-	defer p.Locked(func() { record.Nodes = append(record.Nodes, to.names()...) }) // one may have joined
 	return p.Record(incident(promotion), func() error {
 		err := p.insist(e, to, func(n *testcluster.Node) error {
 			running := n.Node()
