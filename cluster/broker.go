@@ -87,7 +87,8 @@ type Options struct {
 	FixedPublishTimeout bool
 	Budget              *budget.Budget
 	// Rejoining freezes the queues of which this node has the only copy (see queue.Settings.Frozen),
-	// and keeps queues from being moved or converted here.
+	// and keeps queues from being moved or converted here. Without Network, the node also leads the
+	// queues that were on their way to it.
 	Rejoining bool
 	// Balanced spreads the leaders of new queues over the nodes, unless an argument or policy
 	// decides.
@@ -322,6 +323,11 @@ func (b *Broker) open(ctx context.Context) error {
 	}
 	if err := b.leaders.EndDraining(ctx); err != nil {
 		return fmt.Errorf("cluster: taking node %s back into service: %w", b.opts.NodeID, err)
+	}
+	if b.opts.Rejoining && b.opts.Network == nil {
+		if err := b.leaders.ClaimCopies(ctx); err != nil {
+			return err
+		}
 	}
 	b.admitLosses(ctx)
 	b.mqtt.startHub(ctx)

@@ -211,6 +211,46 @@ func TestRejoinSparesASuccessor(t *testing.T) {
 	})
 }
 
+// TestRejoinAfterAMove gives a node the files that it has if it stops after it has received a queue,
+// and before it has learnt of the move. Its copy counts only if the cluster still has the queue there.
+func TestRejoinAfterAMove(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		ch := c.channel(t, 1)
+		for _, name := range []string{"arrived", "gone on"} {
+			ch.declare(name, nil)
+			ch.send("", name, nil, "first", "second")
+		}
+		keep := func(part string) (putBack func()) {
+			dir, kept := filepath.Join(c.Nodes[0].Config.DataDir, part), t.TempDir()
+			c.stop(0)
+			noError(t, os.CopyFS(kept, os.DirFS(dir)))
+			c.start(0)
+			return func() { noError(t, errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(kept)))) }
+		}
+		metadata := keep("metadata")
+		noError(t, errors.Join(c.move(1, "arrived", 0, patience), c.move(1, "gone on", 0, patience)))
+		messages := keep("messages")
+		noError(t, c.move(1, "gone on", 2, patience))
+		c.stop(0)
+		metadata()
+		messages()
+
+		cfg, log := c.Nodes[0].Offline()
+		r, err := Rejoin(t.Context(), cfg, log, func(string) {})
+		noError(t, err)
+		noError(t, check.Err(r.Check))
+		c.start(0)
+		ch = c.channel(t, 1)
+		ch.holdsExactly(t, "arrived", "first", "second")
+		ch.holdsExactly(t, "gone on", "first", "second")
+		if len(r.Left) != 1 || r.Left[0].Name != "gone on" {
+			t.Errorf("the rejoin has left %+v, want only the queue that has gone on", r.Left)
+		}
+	})
+}
+
 // TestRejoinTargetOfADeclaredQueue covers the queues that the cluster lacks until the rejoin declares them.
 func TestRejoinTargetOfADeclaredQueue(t *testing.T) {
 	t.Parallel()

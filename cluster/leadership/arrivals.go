@@ -92,26 +92,51 @@ func (l *logs) of(queue uint64) uint64 {
 	return queue
 }
 
+// identityOf returns the identity of the log with that id, and its index in r.States. The index is -1
+// unless the log was copied here.
+func identityOf(id uint64, r *block.Recovered) (queue, stamp uint64, index int) {
+	if id&arrivedLog != 0 && id>>63 == 0 {
+		for i, st := range r.States {
+			if st.Desc.Base == block.ReservedState && len(st.Value) == identityLen {
+				return binary.BigEndian.Uint64(st.Value), binary.BigEndian.Uint64(st.Value[8:]), i
+			}
+		}
+	}
+	return 0, 0, -1
+}
+
+// ClaimCopies makes this node the leader of the classic queues that were copied to it, so that Recover
+// keeps the copies. It is for a node that cannot ask its cluster: a move is complete before its target
+// has the new metadata. A copy may also be partial or outdated, so the node must serve no client.
+func (l *Leaders) ClaimCopies(ctx context.Context) error {
+	self := l.cluster.NodeID()
+	for id, r := range l.opts.Store.Recovered() {
+		queue, _, i := identityOf(id, r)
+		q := l.cluster.State().QueueByID(queue)
+		if i < 0 || q == nil || q.Group != 0 || q.Leader == self {
+			continue
+		}
+		if _, err := l.cluster.Meta().Propose(ctx, meta.MoveQueue{ID: q.ID, From: q.Leader, To: self}); err != nil {
+			return fmt.Errorf("keeping the copy of queue '%s' in vhost '%s': %w", q.Name, q.VHost, err)
+		}
+	}
+	return nil
+}
+
 // identify builds the mapping from the identity records in recovered, and removes those records.
 func (s *arrivals) identify(recovered map[uint64]*block.Recovered) *logs {
 	l := &logs{queues: make(map[uint64]uint64), newest: make(map[uint64]uint64)}
 	stamps := make(map[uint64]uint64)
 	for id, r := range recovered {
-		if id&arrivedLog == 0 || id>>63 != 0 {
+		q, stamp, i := identityOf(id, r)
+		if i < 0 {
 			continue
 		}
-		for i, st := range r.States {
-			if st.Desc.Base != block.ReservedState || len(st.Value) != identityLen {
-				continue
-			}
-			q, stamp := binary.BigEndian.Uint64(st.Value), binary.BigEndian.Uint64(st.Value[8:])
-			r.States = append(r.States[:i:i], r.States[i+1:]...)
-			l.queues[id] = q
-			s.stamp = max(s.stamp, stamp)
-			if stamp > stamps[q] {
-				stamps[q], l.newest[q] = stamp, id
-			}
-			break
+		r.States = append(r.States[:i:i], r.States[i+1:]...)
+		l.queues[id] = q
+		s.stamp = max(s.stamp, stamp)
+		if stamp > stamps[q] {
+			stamps[q], l.newest[q] = stamp, id
 		}
 	}
 	return l
