@@ -345,7 +345,7 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 	case d.By.To <= held+c.clockError() && (c.RealTime || d.To > by || d.Outcome == Open): // the consumer has left with it
 	case d.By.Err != nil && d.By.To <= read+c.clockError(): // or was sent away
 	case c.doubts(unfitNode, node).touch(unsafe) && (c.RealTime || d.By.To <= c.storedBy(held)+lateTime):
-	case c.leftUnread(d, held):
+	case c.leftUnread(d, held), c.lostUnread(node, held, by):
 	case c.outlived(d, by), c.doubts(lostDisk, node).touch(Span{d.From, by}), c.doubts(lostSettlement, node).touch(unsafe):
 	default:
 		return false
@@ -360,6 +360,14 @@ func (c *checker) leftUnread(d *Delivery, sent time.Duration) bool {
 	return slices.ContainsFunc(c.doubts(unfitNode, d.By.Node), func(w Span) bool {
 		sentAway := d.By.Err != nil || w.To-w.From >= stallTimeout+lateTime
 		return sentAway && w.From <= sent && d.By.To <= w.To
+	})
+}
+
+// lostUnread reports whether a settlement, sent at the given time, may have waited in a stalled node
+// until a failure took its delivery back. The queue stores the messages of other nodes meanwhile.
+func (c *checker) lostUnread(node string, sent, by time.Duration) bool {
+	return slices.ContainsFunc(c.doubts(unfitNode, node), func(w Span) bool {
+		return w.From <= sent && sent <= w.To && c.doubts(lostSettlement, node).touch(Span{sent, min(w.To, by)})
 	})
 }
 

@@ -65,6 +65,13 @@ var tolerances = map[string]tolerance{
 		s.hold(Crash|PowerCut, "other", 25, 26).Undoes = 5 * time.Second
 		s.repeatAckOf(either(planted, at(21), at(16)))
 	}},
+	"a stalled node holds a settlement until its link breaks": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.pass(Message{ID: "c"}, 13)
+		s.Publishes[2].Span = at(12)
+		s.repeat(true)
+		s.hold(Stall, "own", 10, 17)
+		s.strike(Reset, "own", either[time.Duration](planted, 16, 20))
+	}},
 	"a conversion loses settlements in real time": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.RealTime = true
 		s.hold(Convert, "other", 20, 22)
