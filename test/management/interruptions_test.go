@@ -39,6 +39,9 @@ type procedure struct {
 	// excuse is the reason with which a repetition may fail after the kill of a node. It may then have
 	// left messages twice, but none is missing.
 	excuse string
+	// advice is the text with which a repetition may ask the operator to act, once. follow does so.
+	advice string
+	follow func()
 }
 
 var procedures = map[string]func(*testing.T) *procedure{
@@ -46,7 +49,7 @@ var procedures = map[string]func(*testing.T) *procedure{
 	"backup restore":           restoring(backup.RestoreOptions{}),
 	"backup restore --vhost":   restoring(backup.RestoreOptions{VHost: "/", As: "copy"}),
 	"backup restore --queue":   restoringQueue("classic", false),
-	"restore of a stream":      restoringQueue("stream", true),
+	"restore of a stream":      restoringStream,
 	"restore of a lost queue":  restoringQueue("quorum", true),
 	"undo restore":             undoing("classic", undoRestore),
 	"undo restore of a stream": undoing("stream", undoRestore),
@@ -154,6 +157,7 @@ func (p *procedure) try(t *testing.T, m mishap, at time.Duration, want []string)
 // must succeed.
 func (p *procedure) repeat(t *testing.T, excuse string) (excused bool) {
 	t.Helper()
+	advice := p.advice
 	for began := time.Now(); ; time.Sleep(time.Second) { // an operator tries again after a passing failure
 		err := p.run(t.Context(), &terminal{conn: p.at.admin})
 		switch code := status.Code(err); {
@@ -161,6 +165,9 @@ func (p *procedure) repeat(t *testing.T, excuse string) (excused bool) {
 			return excused
 		case excuse != "" && !excused && strings.Contains(err.Error(), excuse):
 			excused = true
+		case advice != "" && strings.Contains(err.Error(), advice):
+			advice = ""
+			p.follow()
 		case time.Since(began) > time.Minute || (code != codes.Unavailable && code != codes.Aborted):
 			t.Fatalf("the repetition: %v", err)
 		}
@@ -315,6 +322,9 @@ func restoringQueue(kind string, deleted bool) func(*testing.T) *procedure {
 	return func(t *testing.T) *procedure {
 		s := startSite(t, 1)
 		s.stock("m", kind)
+		if kind == "stream" { // which is restored in larger parts
+			s.stock("n", kind)
+		}
 		saved := s.backUp(backup.CreateOptions{})
 		if deleted {
 			s.ok(s.channel().QueueDelete(kind, false, false, false))
@@ -327,6 +337,14 @@ func restoringQueue(kind string, deleted bool) func(*testing.T) *procedure {
 				return errorOf(saved.RestoreQueue(ctx, conn, kind, backup.RestoreOptions{VHost: "/"}))
 			}}
 	}
+}
+
+// restoringStream may leave a part of the stream. Its next offsets may be a publisher's by then, so a
+// repetition does not continue it.
+func restoringStream(t *testing.T) *procedure {
+	p := restoringQueue("stream", true)(t)
+	p.advice, p.follow = "delete it and restore again", func() { p.at.ok(p.at.channel().QueueDelete("stream", false, false, false)) }
+	return p
 }
 
 func undoRestore(ctx context.Context, conn grpc.ClientConnInterface, name string) error {
