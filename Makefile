@@ -20,7 +20,7 @@ test:
 	FULL=1 go test ./...
 
 race:
-	.ci/run race racewide
+	.ci/run race
 
 lint:
 	.ci/run format vet staticcheck

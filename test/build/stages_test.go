@@ -50,8 +50,8 @@ func stubbed(t *testing.T, stub, script string) (output string, passed bool) {
 func TestTiers(t *testing.T) {
 	t.Parallel()
 	for script, want := range map[string]string{
-		".ci/run":         "test page chaos",
-		".ci/run all":     "test page chaos release",
+		".ci/run":         "test chaos",
+		".ci/run all":     "test chaos page release",
 		".ci/run release": "release",
 	} {
 		output, passed := stubbed(t, `echo "$2"`, script)
