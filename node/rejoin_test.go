@@ -227,6 +227,7 @@ func TestRejoinAfterAMove(t *testing.T) {
 			c.stop(0)
 			noError(t, os.CopyFS(kept, os.DirFS(dir)))
 			c.start(0)
+			c.AwaitLinks()
 			return func() { noError(t, errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(kept)))) }
 		}
 		metadata := keep("metadata")
