@@ -189,7 +189,8 @@ func (g *Groups) noteLeader(node string, id, epoch uint64) {
 // removed reports whether node has left the cluster. Its epoch then no longer counts: a group that
 // has lost its majority for good may be recovered with a lower one.
 func (g *Groups) removed(node string) bool {
-	return node != "" && g.opts.Cluster.State().Node(node) == nil
+	s := g.opts.Cluster.State() // a starting node gets notices before it has one
+	return node != "" && s != nil && s.Node(node) == nil
 }
 
 func (g *Groups) tellAttached(node string, id, epoch uint64) {
