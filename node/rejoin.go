@@ -31,7 +31,7 @@ import (
 // under the metadata of the other side. Rejoin carries the messages over by name:
 //
 //  1. It moves the node's data into rejoinDir, as a data directory of its own.
-//  2. It runs a copy of that as a cluster of one, and backs it up.
+//  2. It runs a copy of that as a cluster of one, and backs it up, with the queues that were moving here.
 //  3. It runs the node, which fetches the metadata and its replicas as after a loss of its files.
 //  4. It restores the queues that were declared on its side, and those that it alone holds.
 //

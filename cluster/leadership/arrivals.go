@@ -28,7 +28,7 @@ import (
 // arrivals holds the queues that are being copied to this node. A copy is kept until the metadata
 // makes this node the leader, or shows that the attempt cannot succeed. meta.MoveQueue names the
 // runs (incarnations) of both nodes, so that is the case once either has restarted. If this node
-// stops before it leads the queue, Recover deletes the copy.
+// stops before it leads the queue, Recover deletes the copy, except after ClaimCopies.
 type arrivals struct {
 	cluster *membership.Cluster
 	store   Log
