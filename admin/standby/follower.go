@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/shell"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -180,7 +181,9 @@ func (f *follower) round(ctx context.Context) (*round, error) {
 		return r, nil
 	}
 	// A switchover loses nothing, so it begins with a hand-back.
-	if err := f.releaseAll(ctx, new(handBack)); err != nil {
+	if err := f.releaseAll(ctx, new(handBack)); errors.As(err, new(stalled)) {
+		return nil, fmt.Errorf("it begins with a hand-back (%s gives that up): %w", shell.Offer(f.pair.standbyID(), "standby hand-back --discard"), err)
+	} else if err != nil {
 		return nil, err
 	}
 	f.restart()

@@ -60,15 +60,16 @@ func (c *queueSender) request(op op) *request {
 
 // run works until two rounds in a row find nothing. Errors include stalled.
 func (c *queueSender) run(ctx context.Context) error {
-	for quiet, progressed, fed := 0, time.Now(), 0; quiet < 2; quiet++ {
+	for quiet, progressed, fed, why := 0, time.Now(), 0, ""; quiet < 2; quiet++ {
 		before := c.messages
 		r, err := c.round(ctx)
-		if err != nil {
+		if ctx.Err() != nil && why != "" { // the round knows only that it was cut short
+			return stalled(why)
+		} else if err != nil {
 			return err
 		}
 		maps.DeleteFunc(r.lagging, func(id uint64, _ string) bool { return c.held[id] == nil })
-		why := r.busy
-		if len(r.lagging) > 0 {
+		if why = r.busy; len(r.lagging) > 0 {
 			why = c.laggards(r)[0].String()
 		}
 		if c.messages > before || len(c.feeds) > fed {
@@ -101,6 +102,7 @@ func (c *queueSender) round(ctx context.Context) (*round, error) {
 	if err := c.announce(ctx); err != nil {
 		return nil, err
 	}
+	ctx = context.WithoutCancel(ctx) // or a repetition would send the round again
 	a, err := c.send(ctx, send)
 	if err != nil {
 		return nil, err

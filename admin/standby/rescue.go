@@ -70,9 +70,7 @@ func (s *Service) Rescue(ctx context.Context) (*adminv1.RescueMessagesResponse, 
 	if err != nil {
 		return nil, err
 	}
-	c := s.newQueueSender(p, func(ctx context.Context, r *request) (*reply, error) {
-		return other.ask(context.WithoutCancel(ctx), r) // or a repetition would send the round again
-	})
+	c := s.newQueueSender(p, other.ask)
 	var report check.Report
 	if p.Pending {
 		if err := s.rescue(ctx, p, c, a, &report); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/brokerd/brokerd/admin/check"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -208,9 +209,34 @@ func TestLostStoreIsKeptWhileCopyingGoesOn(t *testing.T) {
 		b.awaitCopy()
 		b.awaitKept(2)
 		b.refused("hand-back into a full queue", codes.Aborted, errorOf(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{})))
+		b.mentions(b.trySwitchover(), "standby hand-back --discard")
+		b.mentions(b.trySwitchover(), "queue 'c' in vhost '/': it is full on the primary")
 		a.expect("c", "new", "lost1")
 		b.takeOver(a) // it hands back the rest
 		b.expect("c", "lost2")
+	})
+}
+
+// Some of the timeouts end while the messages of the switchover's hand-back are on their way.
+func TestSwitchoverThatTimesOutHandsBackOnce(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		const delay = 200 * time.Millisecond
+		a, b := startPair(t)
+		a.declare("c", "classic", nil)
+		a.put("c", "lost1", "lost2")
+		b.awaitCopy()
+		a.must(a.Nodes[0].Stop())
+		a.must(os.RemoveAll(filepath.Join(a.Nodes[0].Config.DataDir, "messages")))
+		a.restart()
+		b.awaitKept(2)
+		between(a, b, func(p *testnet.Proxy) { p.Delay(delay) })
+		for timeout := delay; b.status().GetKeptMessages() > 0 && timeout < time.Minute; timeout += delay / 2 {
+			b.refused("a switchover in "+timeout.String(), codes.Aborted,
+				errorOf(b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{Timeout: durationpb.New(timeout)})))
+		}
+		b.takeOver(a)
+		b.expect("c", "lost1", "lost2")
 	})
 }
 
