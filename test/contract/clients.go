@@ -32,7 +32,7 @@ func (c *checker) checkInterruptions() {
 		}
 		gaveUp[p.By] = gaveUp[p.By] || c.lasted(p.Span, publishTimeout) && c.doubts(noLeader, "").touch(p.Span) && !c.mustOutlast(p.By, p.Span)
 		recovered := c.recovered(served[p.By], p)
-		excused := gaveUp[p.By] || (c.mayInterrupt(p.By, p.Span) && !c.mustOutlast(p.By, p.Span) && !recovered)
+		excused := gaveUp[p.By] || c.waitedForDeleted(p) || (c.mayInterrupt(p.By, p.Span) && !c.mustOutlast(p.By, p.Span) && !recovered)
 		ok := p.Outcome != Refused || (full && limited.overfull(p.Span))
 		c.judge("interrupted", ok, excused, "a message was refused without cause", p.ID)
 		if p.Outcome == Confirmed && !p.Stray {
@@ -58,6 +58,15 @@ func (c *checker) checkInterruptions() {
 				"a declare did not wait for the queue's node\n  "+conn.String())
 		}
 	}
+}
+
+// waitedForDeleted reports whether p may have waited for one of its queues, which was moving, until that
+// was deleted. "A waiting publish is nacked if its queue is deleted."
+func (c *checker) waitedForDeleted(p *Publish) bool {
+	return slices.ContainsFunc(c.Incidents, func(i *Incident) bool {
+		deleted := func(q *Queue) bool { return q.Name == i.Queue && (q == c.Queue || q.Beside == c.Queue) }
+		return i.Effect&Absent != 0 && i.Overlaps(p.Span) && slices.ContainsFunc(c.Queues, deleted) && c.meetsMove(i)
+	})
 }
 
 // recovered reports whether an earlier confirm on its connection shows that the faults so far are

@@ -102,6 +102,14 @@ func (c *checker) seenToEnd(i *Incident, p *Publish) bool {
 	return false
 }
 
+// meetsMove reports whether the queue of i was moved or converted during i. It then has no engine for a
+// moment.
+func (h *History) meetsMove(i *Incident) bool {
+	return slices.ContainsFunc(h.Incidents, func(m *Incident) bool {
+		return m.Effect&(Move|Convert) != 0 && (m.Queue == "" || m.Queue == i.Queue) && m.Overlaps(i.Span)
+	})
+}
+
 // mayHaveGoneUnseen reports whether a message can have missed its queue, or have gone with it while it
 // had no engine.
 func (c *checker) mayHaveGoneUnseen(p *Publish) bool {
@@ -115,7 +123,7 @@ func (c *checker) mayHaveGoneUnseen(p *Publish) bool {
 		case c.Copies[p.ID] == 0:
 			return true
 		case i.To < routed:
-		case c.troubled(i.Span) && !c.seenToEnd(i, p):
+		case (c.troubled(i.Span) || c.meetsMove(i)) && !c.seenToEnd(i, p):
 			held := c.got[p.ID] != nil && !c.consumed(p.ID)
 			return held || !c.framed(p)
 		case c.direct(p) && p.To < i.From && c.Promotion == nil: // later deletions are those of other queues

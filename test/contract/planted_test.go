@@ -90,6 +90,26 @@ var tolerances = map[string]tolerance{
 		s.killAt(19)
 		s.strike(Absent, "own", 20)
 	}},
+	"a queue is deleted between two engines": {"lost", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.vanish(Exit{})
+		s.hold(Move, "own", 18, either[time.Duration](planted, 21, 19))
+		s.strike(Absent, "own", 20)
+	}},
+	"a publish waits for a moving queue that is deleted": {"interrupted", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.Publishes[1].Outcome = Refused
+		s.hold(Move, "own", 7, either[time.Duration](planted, 10, 8))
+		s.strike(Absent, "own", 9)
+	}},
+	"a deletion confirms what a crash then loses": {"undo", Traits{Type: Classic}, true, func(s *sample, planted bool) {
+		s.killAt(10)
+		deletion := either(planted, at(9), at(10))
+		s.CheckUndone(&Undone{Publishes: s.Publishes[:1], Absences: []*Span{&deletion}, Deletions: []Span{deletion}, Copies: map[string]int{"a": 1}})
+	}},
+	"a node that is cut off misses a restored queue": {"undo", Traits{Type: Classic}, true, func(s *sample, planted bool) {
+		s.hold(Isolate, either(planted, "own", "other"), 1, 40)
+		s.Publishes[0].Span = at(30)
+		s.CheckUndone(&Undone{Publishes: s.Publishes[:1], Absences: []*Span{new(at(2))}})
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")

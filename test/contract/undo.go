@@ -11,6 +11,7 @@ type Undone struct {
 	Publishes  []*Publish
 	Deliveries []*Delivery
 	Absences   []*Span         // in which the queue or its binding may have been missing
+	Deletions  []Span          // the calls that have begun those
 	Copies     map[string]int  // as in Queue
 	Gaps       bool            // a node has reported messages that it could not keep
 	Failures   []time.Duration // when restores were interrupted
@@ -25,15 +26,18 @@ const (
 
 // CheckUndone requires that each confirmed message is back, and only once. It takes the lock.
 func (h *History) CheckUndone(u *Undone) {
-	got := ByID(u.Deliveries)
+	got, c := ByID(u.Deliveries), newChecker(h, new(Queue))
 	for _, p := range u.Publishes {
-		life := Span{p.From, Never}
+		life, old := Span{p.From, Never}, c.doubts(oldRoutes, p.By.Node)
 		absent := slices.ContainsFunc(u.Absences, func(a *Span) bool {
 			// A node that is cut off learns late of the queue's return.
-			return p.Overlaps(*a) || h.Disturbed(*a) && Span{p.From - 15*time.Second, p.To}.Overlaps(*a)
+			return p.Overlaps(*a) || h.Disturbed(*a) && Span{p.From - 15*time.Second, p.To}.Overlaps(*a) ||
+				a.To <= p.From && old.cover(Span{a.To, p.From})
 		})
 		if p.Outcome == Confirmed {
-			excused := (absent && u.Copies[p.ID] == 0) || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken)
+			// The deletion confirms what the queue has yet to store, and a fault may then keep it from that.
+			unstored := windows(u.Deletions).touch(p.Span) && h.During(Span{p.From, p.To + lateTime}, Losses)
+			excused := (absent && u.Copies[p.ID] == 0) || unstored || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken)
 			h.Judge("undo", len(got[p.ID]) > 0, excused, "a confirmed message was not brought back: %v", p)
 		}
 		most := 1 // each interrupted restore may repeat all copies once

@@ -306,7 +306,7 @@ func (p *pair) switchOver(e event, from, to *site) error {
 	i.Name = string(e.Part)
 	return p.Record(i, func() error {
 		return p.insist(e, to, func(n *testcluster.Node) error {
-			_, err := standbyAPI(n).SwitchOver(p.call(), &adminv1.SwitchOverRequest{Timeout: durationpb.New(p.switchTime())})
+			err := p.requestSwitchover(n)
 			if err == nil {
 				p.judgeFormerPrimary(p.pairings(from))
 				p.direct(to)
@@ -317,6 +317,27 @@ func (p *pair) switchOver(e event, from, to *site) error {
 			return err
 		})
 	})
+}
+
+// requestSwitchover follows the advice to discard what the standby keeps if a capped queue has no room
+// for it. Nobody consumes such a queue, and after a rejoin the standby takes all its messages for lost.
+func (p *pair) requestSwitchover(n *testcluster.Node) error {
+	request := &adminv1.SwitchOverRequest{Timeout: durationpb.New(p.switchTime())}
+	err := failure(standbyAPI(n).SwitchOver(p.call(), request))
+	full := func(queue string) bool {
+		return strings.Contains(err.Error(), fmt.Sprintf("'%s' in vhost '%s': it is full on the primary", queue, topologyFiles))
+	}
+	if err == nil || !slices.ContainsFunc(cappedQueues, full) {
+		return err
+	}
+	var lost bool
+	if p.Locked(func() { lost = p.HandBacks(contract.Span{To: p.Now()}) > 0 }); !lost {
+		return err
+	}
+	if err := failure(standbyAPI(n).HandBack(p.call(), &adminv1.HandBackRequest{Discard: true})); err != nil {
+		return err
+	}
+	return failure(standbyAPI(n).SwitchOver(p.call(), request))
 }
 
 // fenceTime is how long a former primary may serve while it can reach its successor.

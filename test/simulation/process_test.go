@@ -27,6 +27,7 @@ const (
 	scenarioFile = "scenario.json"
 	resultFile   = "result.json"
 	historyFile  = "history.txt"
+	witnessFile  = "witness.txt"
 	logFile      = "nodes.log"
 	outputFile   = "output.txt"
 )
@@ -89,6 +90,9 @@ func TestReplay(t *testing.T) {
 		history := []byte(w.History.String())
 		r.Digest = sha256.Sum256(history)
 		save(historyFile, history)
+		if t.Failed() {
+			save(witnessFile, []byte(w.witness.String()))
+		}
 		if w.cluster != nil {
 			r.Transfers = transfersIn(w.log())
 			save(logFile, []byte(w.log()))

@@ -139,6 +139,7 @@ func (b *bungler) bungle() {
 		if _, err := admin.DeleteQueue(b.call(), &adminv1.DeleteQueueRequest{Vhost: b.vhost, Name: mainQueue, IfUnused: b.rng.IntN(2) == 0}); err == nil {
 			b.absence = absence // else the queue may go at any later time
 		}
+		b.Deletions = append(b.Deletions, contract.Span{From: absence.From, To: b.Now()})
 	}
 }
 

@@ -1,8 +1,10 @@
 package simulation
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -82,6 +84,21 @@ func (w *witness) left(name string, first, last uint64, note func(*contract.Exit
 
 func (w *witness) Started(vhost, queue string) {
 	w.about(vhost+"/"+queue, func(t *testimony) { t.starts = append(t.starts, time.Since(w.start)) })
+}
+
+// String lists when the engines have started, and when each message has entered and left them.
+func (w *witness) String() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var b strings.Builder
+	for _, name := range sorted(w.byName) {
+		t := w.byName[name]
+		fmt.Fprintf(&b, "%s started %v\n", name, t.starts)
+		for _, id := range sorted(t.exits) {
+			fmt.Fprintf(&b, "%s %q %+v\n", name, id, t.exits[id])
+		}
+	}
+	return b.String()
 }
 
 // takeovers returns when the engines of a queue have started, without the first.
