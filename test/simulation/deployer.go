@@ -315,11 +315,13 @@ func (d *deployer) noteExport(n *testcluster.Node) {
 func (d *deployer) finish() {
 	last := d.files[len(d.files)-1]
 	for queue, limit := range last.limits {
+		var ready int
 		err := eventually(func() error {
 			r, err := d.admin().GetQueue(d.call(), &adminv1.GetQueueRequest{Vhost: d.vhost, Name: queue})
-			return cmp.Or(err, unless(r.GetQueue().GetMessagesReady() <= uint64(limit), "its limit is %d: %v", limit, r))
+			ready = int(r.GetQueue().GetMessagesReady())
+			return cmp.Or(err, unless(ready <= int(limit), "its limit is %d: %v", limit, r))
 		})
-		d.Judge("length", err == nil, false, "queue %s: %v", queue, err)
+		d.judgeLength(d.vhost+"/"+queue, ready-int(limit), err)
 	}
 	for _, queue := range sorted(last.queues) {
 		if i := slices.IndexFunc(cappedQueues, func(source string) bool { return strings.HasPrefix(queue, lettersPrefix+source) }); i >= 0 {
@@ -328,6 +330,19 @@ func (d *deployer) finish() {
 			d.consume(queue, queue)
 		}
 	}
+}
+
+// judgeLength requires that a queue without consumers is within its limit. It may stay above by the
+// messages that it has got during a switchover, when it drops none.
+func (w *world) judgeLength(queue string, excess int, err error) {
+	var entries []time.Time
+	w.witness.about(queue, func(t *testimony) { entries = slices.Clone(t.entries) })
+	w.Locked(func() {
+		entries = slices.DeleteFunc(entries, func(at time.Time) bool {
+			return !w.During(contract.Span{From: at.Sub(w.Start), To: at.Sub(w.Start)}, contract.Switch)
+		})
+	})
+	w.Judge("length", err == nil, 0 < excess && excess <= len(entries), "queue %s: %v", queue, err)
 }
 
 func (d *deployer) check() {

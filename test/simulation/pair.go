@@ -286,7 +286,13 @@ func (p *pair) awaitCopy(after time.Duration) error {
 	_, other := p.sites()
 	rng := p.random("status")
 	return eventually(func() error {
-		r, err := standbyAPI(pick(rng, p.nodesOf(other)...)).GetStandby(p.call(), &adminv1.GetStandbyRequest{})
+		n := pick(rng, p.nodesOf(other)...)
+		r, err := standbyAPI(n).GetStandby(p.call(), &adminv1.GetStandbyRequest{})
+		if slices.ContainsFunc(r.GetStandby().GetLagging(), func(q *adminv1.LaggingQueue) bool {
+			return strings.HasSuffix(q.GetReason(), "waits for a hand-back")
+		}) {
+			p.discardAfterRejoin(n) // the next attempt shows the result
+		}
 		return cmp.Or(err, unless(r.GetStandby().GetCompleteUntil().AsTime().Sub(p.Start) > after, "the standby has not reached %v: %v", after, r))
 	})
 }
@@ -319,25 +325,26 @@ func (p *pair) switchOver(e event, from, to *site) error {
 	})
 }
 
-// requestSwitchover follows the advice to discard what the standby keeps if a capped queue has no room
-// for it. Nobody consumes such a queue, and after a rejoin the standby takes all its messages for lost.
+// requestSwitchover gives up what the standby keeps if a capped queue has no room for it. Nobody
+// consumes such a queue.
 func (p *pair) requestSwitchover(n *testcluster.Node) error {
 	request := &adminv1.SwitchOverRequest{Timeout: durationpb.New(p.switchTime())}
 	err := failure(standbyAPI(n).SwitchOver(p.call(), request))
 	full := func(queue string) bool {
 		return strings.Contains(err.Error(), fmt.Sprintf("'%s' in vhost '%s': it is full on the primary", queue, topologyFiles))
 	}
-	if err == nil || !slices.ContainsFunc(cappedQueues, full) {
-		return err
+	if err != nil && slices.ContainsFunc(cappedQueues, full) && p.discardAfterRejoin(n) {
+		return failure(standbyAPI(n).SwitchOver(p.call(), request))
 	}
-	var lost bool
-	if p.Locked(func() { lost = p.HandBacks(contract.Span{To: p.Now()}) > 0 }); !lost {
-		return err
-	}
-	if err := failure(standbyAPI(n).HandBack(p.call(), &adminv1.HandBackRequest{Discard: true})); err != nil {
-		return err
-	}
-	return failure(standbyAPI(n).SwitchOver(p.call(), request))
+	return err
+}
+
+// discardAfterRejoin does what the manual advises after a rejoin, when the standby takes all messages of
+// that node's classic queues for lost. It reports whether the standby has discarded them.
+func (p *pair) discardAfterRejoin(n *testcluster.Node) bool {
+	var rejoined bool
+	p.Locked(func() { rejoined = p.During(contract.Span{To: p.Now()}, contract.Refill) })
+	return rejoined && failure(standbyAPI(n).HandBack(p.call(), &adminv1.HandBackRequest{Discard: true})) == nil
 }
 
 // fenceTime is how long a former primary may serve while it can reach its successor.

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"errors"
 	"io/fs"
 	"strings"
 	"testing"
@@ -48,6 +49,11 @@ var widened = map[string]func(p *pair, planted bool){
 		const gone = `msg="a queue is copied again, because its copy is gone" vhost=a queue=`
 		p.Lanes = map[string]parts{"a": {classic, deletions}}
 		p.checkRecopies(gone + secondQueue + "\n" + given(planted, gone+"main\n"))
+	},
+	"length": func(p *pair, planted bool) {
+		p.suffer(switchover)
+		p.witness.Enqueued("a", "capped", 0, nil, false)
+		p.judgeLength("a/capped", 1+given(planted, 1), errors.New("it is over its limit"))
 	},
 	"vault once": func(p *pair, planted bool) {
 		p.suffer(rejoin, "n1")
