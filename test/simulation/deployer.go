@@ -165,8 +165,9 @@ func (d *deployer) deploy() error {
 	if len(d.files) > 0 {
 		last = d.files[len(d.files)-1]
 	}
-	// An owner would make an upgraded cluster write the newest formats.
-	t := randomTopology(d.rng, last, d.suffixes[len(d.files)], d.owns && (d.From == 0 || d.finishedUpgrade()))
+	// An owner would make an upgraded cluster write the newest formats. Nobody tells while all nodes are down.
+	upgraded := d.From == 0 || last != nil && last.managed || d.finishedUpgrade()
+	t := randomTopology(d.rng, last, d.suffixes[len(d.files)], d.owns && upgraded)
 	if last != nil && d.plans(convert) {
 		t.omitTypes() // the former type of a converted queue is a conflict
 	}
