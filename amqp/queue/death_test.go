@@ -5,9 +5,11 @@ import (
 	"maps"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // stuckQueue is a queue whose dead letters cannot leave, through several engines.
@@ -122,6 +124,33 @@ func TestHeldLettersStayDead(t *testing.T) {
 		d.Abort()
 		h.release(12, 8, 2, 3, 6, 0, 15, 1, 12)
 	})
+}
+
+// The messages have expired on disk, and the queue may not route them when it notices. They move with it.
+func TestHaltedQueueMovesWithExpiredMessages(t *testing.T) {
+	var now atomic.Int64
+	now.Store(1000)
+	j := newJourney(t, 0)
+	j.opts.Now, j.opts.Settings.MessageTTL = now.Load, 1000
+	j.stop()
+	j.add(10)
+	j.stop()
+	j.q.PauseTransit(time.Hour)
+	now.Store(time.Now().Add(time.Hour).UnixMilli())
+	settled(j.q)
+	halted := j.opts.Settings
+	halted.Role = Halted
+	j.q.Configure(halted)
+	j.q.PauseTransit(0)
+	j.opts.Settings = halted
+	j.move()
+	defer j.q.StepDown()
+	if s := status(t, j.q); s.Ready != 10 {
+		t.Fatalf("after the move: %+v", s)
+	}
+	halted.Role = Serving
+	j.q.Configure(halted)
+	testwait.Until(t, "the messages do not expire", func() bool { j.log.flush(j.q); return status(t, j.q).Ready == 0 })
 }
 
 // A full queue passes letters on to its own target. Until that has them, neither a later letter nor

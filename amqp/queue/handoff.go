@@ -126,7 +126,8 @@ func (tr *transfer) finishPause() {
 	if len(dl.drops) > 0 {
 		dl.serveDrops()
 	}
-	lettersGone := !dl.busy() && dl.count == 0 && len(dl.drops) == 0
+	// Without dead letters, the drops only stand for blocks with expired messages, which can move.
+	lettersGone := !dl.busy() && dl.count == 0 && (len(dl.drops) == 0 || !q.may(deadLetter))
 	if lettersGone && q.origins.passing == 0 && q.undo.count == 0 {
 		tr.end()
 	}
