@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +24,10 @@ type AlarmProbe struct {
 	Served   bool // the other one could get from Queue
 }
 
+func (p AlarmProbe) String() string {
+	return fmt.Sprintf("%v on %s, short of %s, told %q, served from %s: %t", p.Span, p.Node, p.Resource, p.Told, p.Queue, p.Served)
+}
+
 // CheckAlarms requires that an alarm stops each connection after one batch, that publishers learn
 // why, and that consumers continue. It takes the lock.
 func (h *History) CheckAlarms(probes []AlarmProbe) {
@@ -33,7 +38,9 @@ func (h *History) CheckAlarms(probes []AlarmProbe) {
 		for _, p := range probes {
 			if i.From < p.From && p.From < i.To {
 				h.Judge("alarm", strings.Contains(p.Told, p.Resource), h.unheard(i, p.Span, p.Node), "a publisher was not told of the shortage: %+v", p)
-				h.Judge("alarm", p.Served, h.Troubled(p.Span) || h.During(p.Span, Slow) || h.movedOnRequest(p.Queue, p.Span), "a consumer was not served: %+v", p)
+				// A node that still counts as slow takes a round trip for each command.
+				slow := h.During(p.Span, Slow) || h.During(Span{p.From - slowVerdict, p.To}, Sicken, p.Node)
+				h.Judge("alarm", p.Served, h.Troubled(p.Span) || slow || h.movedOnRequest(p.Queue, p.Span), "a consumer was not served: %+v", p)
 			}
 		}
 		for _, q := range h.Queues {

@@ -110,6 +110,11 @@ var tolerances = map[string]tolerance{
 		s.Publishes[0].Span = at(30)
 		s.CheckUndone(&Undone{Publishes: s.Publishes[:1], Absences: []*Span{new(at(2))}})
 	}},
+	"a node still counts as slow during an alarm": {"alarm", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.hold(Slow|Sicken, either(planted, "own", "third"), 1, 5)
+		s.hold(Alarm, "other", 20, 30)
+		s.CheckAlarms([]AlarmProbe{{Span: at(25), Node: "own", Resource: "disk", Told: "low on disk"}})
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")

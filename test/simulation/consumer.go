@@ -50,7 +50,9 @@ func (c *consumer) run() {
 		pause(c.faulty, lettersWait)
 	}
 	c.reconnect(c.serving, func(nc *socket, record *contract.Connection) error {
-		s := &subscription{c, nc, record, make(chan heldDelivery, maxPrefetch), nil}
+		// What a queue has taken back no longer counts for the prefetch, and must not keep the client from reading.
+		room := maxPrefetch * (1 + given(c.lane.has(queues...), 3))
+		s := &subscription{c, nc, record, make(chan heldDelivery, room), nil}
 		c.Locked(func() {
 			record.Prefetch, record.Aside = 1+c.rng.IntN(maxPrefetch), c.queue == letterQueue || c.vhost != c.lane.vhost
 			if !c.failedOver && c.Promotion.Succeeds(record.Node, record.From) { // it must have the whole stream, and gives packet ids again
