@@ -40,7 +40,7 @@ func (w *world) linkedDirectly() error {
 // awaitProgress waits until a new message of each publisher is confirmed and delivered.
 func (w *world) awaitProgress(since time.Duration) {
 	for _, l := range w.lanes {
-		err := eventually(func() error {
+		err := w.whileDelivering(&l.Queue, func() error {
 			w.Lock()
 			defer w.Unlock()
 			waiting, arrived := l.clients(publishers), contract.ByID(l.Deliveries)
@@ -105,24 +105,26 @@ func (w *world) awaitEmpty() {
 }
 
 // awaitArrival waits while messages are missing. The final check reports those that never come.
-// A consumer that commits each message needs a round trip for it, so one that is still busy gets more time.
 func (w *world) awaitArrival(missing func(*contract.Queue) bool) {
 	for _, q := range w.Queues {
-		for range 3 {
-			if w.awaitArrivalAt(q, missing) == nil || !w.delivers(q) {
-				break
-			}
-		}
+		_ = w.whileDelivering(q, func() error {
+			w.noteWitnessed()
+			w.Lock()
+			defer w.Unlock()
+			return unless(!missing(q), "messages are missing")
+		})
 	}
 }
 
-func (w *world) awaitArrivalAt(q *contract.Queue, missing func(*contract.Queue) bool) error {
-	return eventually(func() error {
-		w.noteWitnessed()
-		w.Lock()
-		defer w.Unlock()
-		return unless(!missing(q), "messages are missing")
-	})
+// whileDelivering is eventually, with up to three times the patience while a consumer of q is busy. One
+// that commits each message, or gets it with QoS 2, needs round trips for it.
+func (w *world) whileDelivering(q *contract.Queue, condition func() error) (err error) {
+	for range 3 {
+		if err = eventually(condition); err == nil || !w.delivers(q) {
+			break
+		}
+	}
+	return err
 }
 
 // delivers reports whether a consumer of q has got a message within the last second.
