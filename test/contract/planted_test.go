@@ -115,6 +115,11 @@ var tolerances = map[string]tolerance{
 		s.hold(Alarm, "other", 20, 30)
 		s.CheckAlarms([]AlarmProbe{{Span: at(25), Node: "own", Resource: "disk", Told: "low on disk"}})
 	}},
+	"a consumer leaves soon after its node is heard again": {"auto-delete ends", Traits{Type: Classic}, true, func(s *sample, planted bool) {
+		s.hold(Isolate, "own", 1, either[time.Duration](planted, 20, 18))
+		s.CheckTemporary(&Temporary{Lifetime: AutoDelete, Uses: []*Use{{Node: "own", Begin: at(29), End: at(30)}},
+			Sightings: []*Sighting{{Span: at(33), Found: Present}}})
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")

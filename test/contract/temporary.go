@@ -109,7 +109,7 @@ func (h *History) mayLinger(t *Temporary, last *Use, s *Sighting) bool {
 	case AutoDelete: // it waits for the consumers that it had before a fault or a move
 		// A consumer that leaves within returnTime after the fault is awaited for as long again.
 		lately.From = max(lately.From-returnTime, t.Uses[0].Begin.From)
-		if h.Troubled(lately) || h.movedOnRequest(t.VHost+"/"+t.Name, lately) {
+		if h.Troubled(lately) || h.leftInDoubt(last, s) || h.movedOnRequest(t.VHost+"/"+t.Name, lately) {
 			return true
 		}
 	case Expiring: // its expiry starts again with each leader
@@ -120,6 +120,14 @@ func (h *History) mayLinger(t *Temporary, last *Use, s *Sighting) bool {
 		return false
 	}
 	return h.AwaitsClients(s.Span)
+}
+
+// leftInDoubt reports whether a queue still waits at s for a consumer that has left soon after its node
+// was heard again. That also holds for a queue that is younger than the fault.
+func (h *History) leftInDoubt(last *Use, s *Sighting) bool {
+	return s.From <= last.End.To+returnTime+DeletionTime && slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
+		return i.Effect&splits != 0 && i.strikes(last.Node) && last.End.Overlaps(Span{i.From, i.To + time.Second + returnTime})
+	})
 }
 
 // awaitsUnknown reports whether t may still count as used at s, because it has got a leader since a node
