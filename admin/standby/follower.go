@@ -32,6 +32,7 @@ const (
 type follower struct {
 	reader
 	s      *Service
+	life   context.Context // outlasts the timeout of a switchover
 	pair   *pair
 	copies map[uint64]*replica // by the ID at the primary
 	halted uint64              // see roundRequest
@@ -108,7 +109,7 @@ func (s *Service) runFollower(ctx context.Context, other *partner) error {
 	if err := s.endHandover(ctx, p); err != nil {
 		return err
 	}
-	f := &follower{reader: reader{ask: other.ask}, s: s, pair: p, copies: map[uint64]*replica{}, roomAt: time.Now()}
+	f := &follower{reader: reader{ask: other.ask}, s: s, life: ctx, pair: p, copies: map[uint64]*replica{}, roomAt: time.Now()}
 	f.restart()
 	f.converting.SetLimit(1)
 	defer f.converting.Wait()

@@ -177,7 +177,7 @@ func (f *follower) releaseAll(ctx context.Context, h *handBack) error {
 
 // handBack sends the definitions that the owed copies need, their messages, and then what refers to those.
 func (f *follower) handBack(ctx context.Context, own *meta.State, h *handBack) error {
-	c := f.s.newQueueSender(f.pair, f.ask)
+	c := f.s.newQueueSender(f.life, f.pair, f.ask)
 	c.wentBack, c.whole = f.pair.Branch.Index != 0, true
 	restore := c.request(opRestore)
 	for _, k := range f.keptAt(own, owed) {

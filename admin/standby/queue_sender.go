@@ -22,7 +22,10 @@ func (e stalled) Error() string { return string(e) }
 // or a hand-back.
 type queueSender struct {
 	reader
-	send    func(context.Context, *request) (*reply, error)
+	send func(context.Context, *request) (*reply, error)
+	// rounds ends a round that is on its way, which a repetition then sends again. So the caller's
+	// patience is no part of it.
+	rounds  context.Context
 	tenants map[string]tenant
 	held    map[uint64]*holding // the queues to read, and what the primary has of each
 	// save stores held after a round. It gets the number of messages that each queue has sent.
@@ -39,8 +42,8 @@ type queueSender struct {
 	detoured bool            // the last round has put some messages into a vhost of another name
 }
 
-func (s *Service) newQueueSender(p *pair, send func(context.Context, *request) (*reply, error)) *queueSender {
-	c := &queueSender{send: send, tenants: tenantsOf(s.broker.State(), p.Partner), held: map[uint64]*holding{}, remarks: map[string]bool{}}
+func (s *Service) newQueueSender(rounds context.Context, p *pair, send func(context.Context, *request) (*reply, error)) *queueSender {
+	c := &queueSender{send: send, rounds: rounds, tenants: tenantsOf(s.broker.State(), p.Partner), held: map[uint64]*holding{}, remarks: map[string]bool{}}
 	c.restart()
 	c.announce = func(ctx context.Context) error {
 		p.Unanswered++
@@ -102,8 +105,7 @@ func (c *queueSender) round(ctx context.Context) (*round, error) {
 	if err := c.announce(ctx); err != nil {
 		return nil, err
 	}
-	ctx = context.WithoutCancel(ctx) // or a repetition would send the round again
-	a, err := c.send(ctx, send)
+	a, err := c.send(c.rounds, send)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +130,7 @@ func (c *queueSender) round(ctx context.Context) (*round, error) {
 			c.messages += done.Taken
 		}
 	}
-	return r, c.save(ctx, taken)
+	return r, c.save(c.rounds, taken)
 }
 
 func (c *queueSender) pack(r *round) *request {

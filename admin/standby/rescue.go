@@ -70,7 +70,7 @@ func (s *Service) Rescue(ctx context.Context) (*adminv1.RescueMessagesResponse, 
 	if err != nil {
 		return nil, err
 	}
-	c := s.newQueueSender(p, other.ask)
+	c := s.newQueueSender(context.WithoutCancel(ctx), p, other.ask)
 	var report check.Report
 	if p.Pending {
 		if err := s.rescue(ctx, p, c, a, &report); err != nil {

@@ -75,7 +75,7 @@ func (f *follower) handBackStranded(ctx context.Context, own *meta.State, h *han
 	if len(stores) == 0 {
 		return nil
 	}
-	c := f.s.newQueueSender(f.pair, f.ask)
+	c := f.s.newQueueSender(f.life, f.pair, f.ask)
 	c.wentBack = f.pair.Branch.Index != 0
 	for store, targets := range stores {
 		c.held[store] = &holding{LostTargets: targets}

@@ -217,19 +217,25 @@ func TestLostStoreIsKeptWhileCopyingGoesOn(t *testing.T) {
 	})
 }
 
+// pairWithLostStore returns a primary that has lost "lost1" and "lost2" in the queue "c".
+func pairWithLostStore(t *testing.T) (a, b *site) {
+	a, b = startPair(t)
+	a.declare("c", "classic", nil)
+	a.put("c", "lost1", "lost2")
+	b.awaitCopy()
+	a.must(a.Nodes[0].Stop())
+	a.must(os.RemoveAll(filepath.Join(a.Nodes[0].Config.DataDir, "messages")))
+	a.restart()
+	b.awaitKept(2)
+	return a, b
+}
+
 // Some of the timeouts end while the messages of the switchover's hand-back are on their way.
 func TestSwitchoverThatTimesOutHandsBackOnce(t *testing.T) {
 	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		const delay = 200 * time.Millisecond
-		a, b := startPair(t)
-		a.declare("c", "classic", nil)
-		a.put("c", "lost1", "lost2")
-		b.awaitCopy()
-		a.must(a.Nodes[0].Stop())
-		a.must(os.RemoveAll(filepath.Join(a.Nodes[0].Config.DataDir, "messages")))
-		a.restart()
-		b.awaitKept(2)
+		a, b := pairWithLostStore(t)
 		between(a, b, func(p *testnet.Proxy) { p.Delay(delay) })
 		for timeout := delay; b.status().GetKeptMessages() > 0 && timeout < time.Minute; timeout += delay / 2 {
 			b.refused("a switchover in "+timeout.String(), codes.Aborted,
@@ -237,6 +243,27 @@ func TestSwitchoverThatTimesOutHandsBackOnce(t *testing.T) {
 		}
 		b.takeOver(a)
 		b.expect("c", "lost1", "lost2")
+	})
+}
+
+func TestStandbyStopsDuringASilentHandBack(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := pairWithLostStore(t)
+		between(a, b, func(p *testnet.Proxy) { p.Delay(200 * time.Millisecond); p.Drop() })
+		handed := make(chan error, 1)
+		go func() { handed <- errorOf(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{})) }()
+		for end := time.Now().Add(time.Minute); !strings.Contains(string(b.Nodes[0].Node().Broker().State().Pairing().Progress), "Unanswered"); {
+			if time.Sleep(10 * time.Millisecond); time.Now().After(end) {
+				t.Fatal("no messages are on their way: ", <-handed)
+			}
+		}
+		between(a, b, (*testnet.Proxy).Stall)
+		began := time.Now()
+		b.must(b.Nodes[0].Stop())
+		b.equal("the stop waits for the primary", time.Since(began) > 5*time.Second, false)
+		between(a, b, (*testnet.Proxy).Resume)
+		b.equal("the hand-back fails", <-handed != nil, true)
 	})
 }
 
