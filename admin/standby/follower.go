@@ -183,7 +183,7 @@ func (f *follower) round(ctx context.Context) (*round, error) {
 	}
 	// A switchover loses nothing, so it begins with a hand-back.
 	if err := f.releaseAll(ctx, new(handBack)); errors.As(err, new(stalled)) {
-		return nil, fmt.Errorf("it begins with a hand-back (%s gives that up): %w", shell.Offer(f.pair.standbyID(), "standby hand-back --discard"), err)
+		return nil, fmt.Errorf("it begins with a hand-back (to give that up, see --discard in %s): %w", shell.Help("standby hand-back"), err)
 	} else if err != nil {
 		return nil, err
 	}

@@ -209,7 +209,7 @@ func TestLostStoreIsKeptWhileCopyingGoesOn(t *testing.T) {
 		b.awaitCopy()
 		b.awaitKept(2)
 		b.refused("hand-back into a full queue", codes.Aborted, errorOf(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{})))
-		b.mentions(b.trySwitchover(), "standby hand-back --discard")
+		b.mentions(b.trySwitchover(), "see --discard in brokerctl standby hand-back --help")
 		b.mentions(b.trySwitchover(), "queue 'c' in vhost '/': it is full on the primary")
 		a.expect("c", "new", "lost1")
 		b.takeOver(a) // it hands back the rest
