@@ -253,11 +253,9 @@ func TestStandbyStopsDuringASilentHandBack(t *testing.T) {
 		between(a, b, func(p *testnet.Proxy) { p.Delay(200 * time.Millisecond); p.Drop() })
 		handed := make(chan error, 1)
 		go func() { handed <- errorOf(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{})) }()
-		for end := time.Now().Add(time.Minute); !strings.Contains(string(b.Nodes[0].Node().Broker().State().Pairing().Progress), "Unanswered"); {
-			if time.Sleep(10 * time.Millisecond); time.Now().After(end) {
-				t.Fatal("no messages are on their way: ", <-handed)
-			}
-		}
+		testwait.Within(t, time.Minute, "no messages are on their way", func() bool {
+			return strings.Contains(string(b.Nodes[0].Node().Broker().State().Pairing().Progress), "Unanswered")
+		})
 		between(a, b, (*testnet.Proxy).Stall)
 		began := time.Now()
 		b.must(b.Nodes[0].Stop())
