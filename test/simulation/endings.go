@@ -20,6 +20,8 @@ import (
 // finish compares the sites once all clients have left, and plays the scenario's ending.
 func (p *pair) finish() {
 	p.checkHalts()
+	p.require("catches up", p.awaitCopy(p.Now()))
+	p.await("catches up", p.discardRest)
 	p.awaitMirror()
 	p.checkRecopies(p.log())
 	plays := map[part]func() error{deadStandby: p.loseStandby, wrongSource: p.replaceSource, rolledBack: p.rollBack,
@@ -32,6 +34,15 @@ func (p *pair) finish() {
 	}
 	p.deleteAll()
 	p.awaitMirror()
+}
+
+// discardRest is discardAfterRejoin for the kept copies that have held nothing up, because their queues
+// were empty at the comparison. Without a rejoin, the standby must keep none.
+func (p *pair) discardRest() error {
+	_, other := p.sites()
+	n := p.nodesOf(other)[0]
+	r, err := standbyAPI(n).GetStandby(p.call(), &adminv1.GetStandbyRequest{})
+	return cmp.Or(err, unless(r.GetStandby().GetKeptCount() == 0 || p.discardAfterRejoin(n), "the standby keeps %v", r.GetStandby().GetKept()))
 }
 
 var newRole = regexp.MustCompile(`time=(\S+) .*has a new role.* role=(\w+)`)
