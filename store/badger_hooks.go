@@ -169,11 +169,17 @@ func watchedMmap(addr, length uintptr, prot, flags, fd int, offset int64) (uintp
 		return systemMmap(addr, length, prot, flags, fd, offset)
 	}
 	s.beforeMap(name, int64(length))
-	addr, err := systemMmap(addr, length, prot, flags, fd, offset)
-	if err == nil {
-		s.afterMap(&mapping{name, unsafe.Slice(*(**byte)(unsafe.Pointer(&addr)), length)})
+	draft := s.draftFor(name, int64(length))
+	if draft != nil {
+		fd = int(draft.Fd())
 	}
-	return addr, err
+	addr, err := systemMmap(addr, length, prot, flags, fd, offset)
+	if err != nil {
+		draft.Close() // it may be nil
+		return 0, err
+	}
+	s.afterMap(&mapping{name, unsafe.Slice(*(**byte)(unsafe.Pointer(&addr)), length)}, draft)
+	return addr, nil
 }
 
 // storeOf returns the store and the path of a file that is mapped for writing, or nil for any other
@@ -211,9 +217,19 @@ func (s *Store) beforeMap(name string, length int64) {
 	}
 }
 
+// draftFor returns a file in memory that Badger is to map in place of a table, or nil. btrfs takes the
+// allocated space from a table of less than a page if it writes that back before Badger has filled it. A
+// compaction can do without the file until its end, when the guard writes it.
+func (s *Store) draftFor(name string, length int64) (draft *os.File) {
+	if s.inPlace && length < pageSize && filepath.Ext(name) == ".sst" && calledBy(compactionFunc) {
+		draft, _ = fileInMemory(length) // only a full disk needs it
+	}
+	return draft
+}
+
 // afterMap notes a new map, and returns when Badger's first writes to it cannot fault (mend.go).
 // Badger maps a log either in Open, or while the committer waits for its transaction.
-func (s *Store) afterMap(m *mapping) {
+func (s *Store) afterMap(m *mapping, draft *os.File) {
 	touch := func(n int64) { s.awaitPages(n, func() error { return m.touch(0, n) }) }
 	switch ext, length := filepath.Ext(m.name), int64(len(m.data)); {
 	case ext == ".sst" && fileID(m.name) > s.lastOldTable:
@@ -222,7 +238,7 @@ func (s *Store) afterMap(m *mapping) {
 			s.opt.onTouch()
 		}
 		if calledBy(compactionFunc) {
-			s.compactionGuard.mapped(m.name)
+			s.compactionGuard.mapped(m.name, draft)
 		}
 	case ext == ".mem":
 		if s.maps.keys.Store(m); s.keyLog != nil {

@@ -115,6 +115,35 @@ func TestHooksOfCompaction(t *testing.T) {
 	}
 }
 
+// TestDraftOfASmallTable requires that a table which Badger has written to memory serves reads, and is on
+// the disk when the compaction ends. TestFileSystemsFillDuringAWrite shows what that is for.
+func TestDraftOfASmallTable(t *testing.T) {
+	t.Parallel()
+	h := openHooked(t, Options{}, nil)
+	defer closeStore(t, h.Store)
+	h.compactor.running.Lock()
+	h.inPlace = true
+	must(t, h.pad())
+	h.releaseVersions() // so the compaction drops the padding
+	h.compactor.running.Unlock()
+	testwait.Until(t, "the compaction", func() bool { return compacted(h.Store) })
+
+	h.compactor.running.Lock()
+	defer h.compactor.running.Unlock()
+	table := filepath.Join(h.opt.Dir, "000002.sst")
+	maps, err := os.ReadFile("/proc/self/maps")
+	if must(t, err); bytes.Contains(maps, []byte(table)) {
+		t.Errorf("Badger has mapped %s", table)
+	}
+	mustLoad(t, h.Store, h.stored[0])
+	if _, err := checkTable(table); err != nil {
+		t.Error(err)
+	}
+	if lost := lostOf(t, copyDir(t, h.opt.Dir), h.stored); lost > 0 {
+		t.Error("a crash loses the block")
+	}
+}
+
 // TestHooksAgainstRepeatedReports has a compaction and a read fail. Only the store may log that.
 func TestHooksAgainstRepeatedReports(t *testing.T) {
 	t.Parallel()

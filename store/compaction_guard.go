@@ -1,7 +1,9 @@
 package store
 
 import (
+	"cmp"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -25,10 +27,40 @@ type compactionGuard struct {
 	armed    atomic.Bool // the store sees Badger's memory maps; without that the guard stays open
 
 	mu      sync.Mutex
-	missing int // tables of the running compaction that are not known to be durable
-	// files has those of them that Badger has mapped. They were opened before its writes, so that
-	// their syncs report every failed write-back.
-	files []*os.File
+	missing int        // tables of the running compaction that are not known to be durable
+	tables  []newTable // those of them that Badger has mapped
+}
+
+// newTable is a table of the running compaction.
+type newTable struct {
+	// file was opened before Badger's writes, so that its sync reports every failed write-back.
+	file  *os.File
+	draft *os.File // what Badger writes to instead, or nil; see Store.draftFor
+}
+
+// filled reports whether Badger has written the whole table.
+func (t newTable) filled() bool {
+	_, err := checkTable(cmp.Or(t.draft, t.file).Name())
+	return err == nil
+}
+
+// copyDraft gives the file the content of the draft, if there is one.
+func (t newTable) copyDraft() error {
+	if t.draft == nil {
+		return nil
+	}
+	content, err := io.ReadAll(t.draft)
+	if err == nil {
+		_, err = t.file.Write(content)
+	}
+	return err
+}
+
+func (t newTable) close() error {
+	if t.draft != nil {
+		t.draft.Close() // Badger's map keeps the content
+	}
+	return t.file.Close()
 }
 
 // guardDirName is that subdirectory. Existing data directories have it under this name.
@@ -41,10 +73,10 @@ func (g *compactionGuard) dir() string { return g.path + string(filepath.Separat
 func (g *compactionGuard) reset() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, f := range g.files {
-		f.Close()
+	for _, t := range g.tables {
+		t.close()
 	}
-	g.missing, g.files = 0, nil
+	g.missing, g.tables = 0, nil
 	if err := os.Mkdir(g.path, 0o750); !errors.Is(err, fs.ErrExist) {
 		return spaceError(err)
 	}
@@ -69,12 +101,16 @@ func (g *compactionGuard) begun() {
 }
 
 // mapped is called before Badger writes to a table of a compaction.
-func (g *compactionGuard) mapped(name string) {
-	if f, err := os.Open(name); err == nil { // otherwise the compaction fails, and is repeated
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.files = append(g.files, f)
+func (g *compactionGuard) mapped(name string, draft *os.File) {
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	t := newTable{f, draft}
+	if err != nil { // the compaction fails, and is repeated
+		t.close()
+		return
 	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.tables = append(g.tables, t)
 }
 
 // verify is called when a part of a compaction has begun its last table. It opens the guard if all
@@ -91,11 +127,11 @@ func (g *compactionGuard) verifyWritten() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	failed := false
-	g.files = slices.DeleteFunc(g.files, func(f *os.File) bool {
-		if _, err := checkTable(f.Name()); err != nil {
+	g.tables = slices.DeleteFunc(g.tables, func(t newTable) bool {
+		if !t.filled() {
 			return false
 		}
-		if errors.Join(g.datasync(f), f.Close()) != nil {
+		if errors.Join(t.copyDraft(), g.datasync(t.file), t.close()) != nil {
 			failed = true
 		} else {
 			g.missing--

@@ -4,6 +4,7 @@ package store
 
 import (
 	"errors"
+	"io"
 	"maps"
 	"os"
 	"os/exec"
@@ -150,8 +151,21 @@ func fillDuringAWrite(t *testing.T, disk, caller string) {
 	var armed atomic.Bool
 	hog := make(chan string, 1)
 	opt := Options{Dir: filepath.Join(disk, caller), MinFree: 32 << 20, ValueFile: 16 << 20, MemTable: 512 << 10, tick: 10 * time.Millisecond}
+	var s *Store
+	var table atomic.Pointer[string]
+	opt.onMap = func(name string) {
+		if armed.Load() && calledBy("flushMemtable") {
+			s.releaseVersions() // so the compaction drops the padding
+		}
+		if calledBy(caller) {
+			table.Store(&name)
+		}
+	}
 	opt.onTouch = func() {
 		if calledBy(caller) && armed.CompareAndSwap(true, false) {
+			if size := beginWrite(t, *table.Load()); (size < pageSize) != (caller == "subcompact") {
+				t.Errorf("the table has %d bytes", size)
+			}
 			_ = syncDisk(disk) // it may report earlier writes that had no room
 			hog <- fillUp(t, disk)
 		}
@@ -162,7 +176,7 @@ func fillDuringAWrite(t *testing.T, disk, caller string) {
 	closeStore(t, earlier)
 	must(t, os.CopyFS(opt.Dir, os.DirFS(earlier.opt.Dir)))
 
-	s := openAt(t, opt)
+	s = openAt(t, opt)
 	for _, name := range []string{s.maps.keys.Load().name, s.maps.values.Load().name, s.discardName(), filepath.Join(opt.Dir, "MANIFEST")} {
 		if flags, err := exec.Command("lsattr", name).Output(); err != nil || !strings.Contains(strings.Fields(string(flags))[0], "C") {
 			t.Errorf("%s is copied on write: %s, %v", name, flags, err)
@@ -175,6 +189,17 @@ func fillDuringAWrite(t *testing.T, disk, caller string) {
 	must(t, os.Remove(name))
 	awaitRoom(t, disk, 34<<20)
 	checkGoesOn(t, s, append(stored, <-written...))
+}
+
+// beginWrite leaves a new table as Badger's first byte does, and returns its size.
+func beginWrite(t *testing.T, name string) int64 {
+	f, errOpen := os.OpenFile(name, os.O_WRONLY, 0)
+	_, errWrite := f.Write(zeros[:1])
+	size, errSeek := f.Seek(0, io.SeekEnd)
+	if err := errors.Join(errOpen, errWrite, errSeek, f.Close()); err != nil {
+		t.Error(err) // this is not the test's goroutine
+	}
+	return size
 }
 
 // mapsInPlace reports whether a full btrfs lets a file with chattr +C change through a map.

@@ -77,6 +77,7 @@ func (s *Store) awaitPages(n int64, touch func() error) {
 
 // awaitTable returns when Badger can fill a new table. btrfs moves a file of less than a page into its
 // metadata when it writes that back, and the file loses its allocated space. So such a one is not touched.
+// Only a start and a stop flush one, and a compaction's has a draft.
 func (s *Store) awaitTable(m *mapping) {
 	length := int64(len(m.data))
 	if s.inPlace && length < pageSize {

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"os"
+	"strconv"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -137,6 +138,19 @@ func overwriteInPlace(dirs ...string) (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// fileInMemory returns a file of n zeros that no disk holds. Its name opens it again.
+func fileInMemory(n int64) (*os.File, error) {
+	fd, err := unix.MemfdCreate("table", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("memfd_create", err)
+	}
+	f := os.NewFile(uintptr(fd), "/proc/self/fd/"+strconv.Itoa(fd))
+	if err := f.Truncate(n); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // setNoCOW does what chattr +C does.

@@ -31,3 +31,5 @@ func writeDirect(string, []byte, int64) error { return errors.ErrUnsupported }
 func takeError([]byte) {}
 
 func overwriteInPlace(...string) (bool, error) { return false, nil }
+
+func fileInMemory(int64) (*os.File, error) { return nil, errors.ErrUnsupported }
