@@ -123,8 +123,8 @@ func (s *Service) checkPartner(ctx context.Context, report *check.Report, roles 
 // checkAnswered fails if a queueSender has sent rounds again that may have arrived before.
 func checkAnswered(report *check.Report, unanswered int) {
 	if unanswered > 0 {
-		report.Failf("an earlier run was cut off by a node or the link, so the primary may have up to %d MiB of messages twice; "+
-			"none is missing for that", unanswered*roundBytes>>20)
+		report.Failf("this or an earlier run was cut off by a node or the link, so the primary may have up to %d MiB of messages "+
+			"twice; none is missing for that", unanswered*roundBytes>>20)
 	}
 }
 

@@ -41,7 +41,9 @@ func (p *partner) ask(ctx context.Context, r *request) (*reply, error) {
 	r.From = p.s.greeting()
 	a, err := p.send(ctx, r)
 	for try := 1; try < min(len(p.at.Addresses), 3) && status.Code(err) == codes.Unavailable && err != errSilent && ctx.Err() == nil; try++ {
-		a, err = p.send(ctx, r)
+		if a, err = p.send(ctx, r); err == nil {
+			a.resent = try
+		}
 	}
 	switch code, text := status.Code(err), textOf(err); {
 	case err == nil:

@@ -91,6 +91,7 @@ type reply struct {
 	size     int
 	unpacked int           // see cargoSize
 	travel   time.Duration // from the first byte to the last
+	resent   int           // how often the request was sent again after a broken connection
 }
 
 // greeting is what a cluster tells the other one about itself.

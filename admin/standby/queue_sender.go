@@ -109,6 +109,11 @@ func (c *queueSender) round(ctx context.Context) (*round, error) {
 	if err != nil {
 		return nil, err
 	}
+	for range a.resent { // each attempt may have arrived
+		if err := c.announce(c.rounds); err != nil {
+			return nil, err
+		}
+	}
 	c.detoured = len(a.Differences) > 0
 	for _, text := range a.Differences {
 		c.remarks[text] = true

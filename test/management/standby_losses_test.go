@@ -218,8 +218,11 @@ func TestLostStoreIsKeptWhileCopyingGoesOn(t *testing.T) {
 }
 
 // pairWithLostStore returns a primary that has lost "lost1" and "lost2" in the queue "c".
-func pairWithLostStore(t *testing.T) (a, b *site) {
-	a, b = startPair(t)
+func pairWithLostStore(t *testing.T, nodes int) (a, b *site) {
+	a, b = startSource(t, nodes), startSite(t, 1)
+	a.declare("q", "quorum", nil)
+	a.put("q", "old")
+	b.follow(a)
 	a.declare("c", "classic", nil)
 	a.put("c", "lost1", "lost2")
 	b.awaitCopy()
@@ -235,7 +238,7 @@ func TestSwitchoverThatTimesOutHandsBackOnce(t *testing.T) {
 	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		const delay = 200 * time.Millisecond
-		a, b := pairWithLostStore(t)
+		a, b := pairWithLostStore(t, 1)
 		between(a, b, func(p *testnet.Proxy) { p.Delay(delay) })
 		for timeout := delay; b.status().GetKeptMessages() > 0 && timeout < time.Minute; timeout += delay / 2 {
 			b.refused("a switchover in "+timeout.String(), codes.Aborted,
@@ -246,16 +249,43 @@ func TestSwitchoverThatTimesOutHandsBackOnce(t *testing.T) {
 	})
 }
 
+// awaitSentRound waits until messages of a hand-back set out.
+func (s *site) awaitSentRound() {
+	testwait.Within(s.t, time.Minute, "no messages are on their way", func() bool {
+		return strings.Contains(string(s.Nodes[0].Node().Broker().State().Pairing().Progress), "Unanswered")
+	})
+}
+
+// The link breaks between the arrival of the messages and that of their receipt. The standby then tries
+// another node of the primary at once.
+func TestHandBackReportsARoundThatItSendsAgain(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		const delay = 200 * time.Millisecond
+		a, b := pairWithLostStore(t, 3)
+		between(a, b, func(p *testnet.Proxy) { p.Delay(delay); p.Drop() })
+		handed := make(chan *adminv1.HandBackResponse, 1)
+		go func() {
+			r, _ := b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{})
+			handed <- r
+		}()
+		b.awaitSentRound()
+		time.Sleep(delay * 3 / 2)
+		between(a, b, (*testnet.Proxy).Drop)
+		failures := (<-handed).GetCheck().GetFailures()
+		a.expect("c", "lost1", "lost2", "lost1", "lost2")
+		b.equal("the check tells of duplicates", strings.Contains(strings.Join(failures, ""), "messages twice"), true)
+	})
+}
+
 func TestStandbyStopsDuringASilentHandBack(t *testing.T) {
 	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
-		a, b := pairWithLostStore(t)
+		a, b := pairWithLostStore(t, 1)
 		between(a, b, func(p *testnet.Proxy) { p.Delay(200 * time.Millisecond); p.Drop() })
 		handed := make(chan error, 1)
 		go func() { handed <- errorOf(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{})) }()
-		testwait.Within(t, time.Minute, "no messages are on their way", func() bool {
-			return strings.Contains(string(b.Nodes[0].Node().Broker().State().Pairing().Progress), "Unanswered")
-		})
+		b.awaitSentRound()
 		between(a, b, (*testnet.Proxy).Stall)
 		began := time.Now()
 		b.must(b.Nodes[0].Stop())
