@@ -120,6 +120,11 @@ var tolerances = map[string]tolerance{
 		s.CheckTemporary(&Temporary{Lifetime: AutoDelete, Uses: []*Use{{Node: "own", Begin: at(29), End: at(30)}},
 			Sightings: []*Sighting{{Span: at(33), Found: Present}}})
 	}},
+	"an expiring queue waits for the turn of a slow node's dead letters": {"expiring ends", Traits{Type: Classic}, true, func(s *sample, planted bool) {
+		s.hold(Slow|Sicken, "own", 20, 30)
+		seen := &Sighting{Span: either(planted, at(45), at(47)), Found: Present}
+		s.CheckTemporary(&Temporary{Lifetime: Expiring, Uses: []*Use{{Begin: at(38), End: at(40)}}, Sightings: []*Sighting{seen}})
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")

@@ -113,7 +113,7 @@ func (h *History) mayLinger(t *Temporary, last *Use, s *Sighting) bool {
 			return true
 		}
 	case Expiring: // its expiry starts again with each leader
-		if tookOver(t.Takeovers, Span{last.Begin.To + travelTime, s.To}) || h.awaitsUnknown(t, s) {
+		if tookOver(t.Takeovers, Span{last.Begin.To + travelTime, s.To}) || h.awaitsUnknown(t, s) || h.awaitsTurn(last, s) {
 			return true
 		}
 	case Exclusive:
@@ -136,6 +136,13 @@ func (h *History) awaitsUnknown(t *Temporary, s *Sighting) bool {
 	return slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
 		return i.Effect&splits != 0 && s.From-returnTime-time.Second-DeletionTime <= i.To && tookOver(t.Takeovers, Span{i.From, s.To})
 	})
+}
+
+// awaitsTurn reports whether an expiring queue may still hold dead letters at s. A node that counts as slow
+// "routes its dead letters only about every 5 s".
+func (h *History) awaitsTurn(last *Use, s *Sighting) bool {
+	const turnEvery = 5 * time.Second
+	return s.From <= last.End.To+turnEvery+DeletionTime && h.During(Span{last.Begin.From - slowVerdict, s.To}, Sicken)
 }
 
 // AwaitsClients reports whether a node that was unfit may still keep its unused queues during s.
