@@ -85,7 +85,7 @@ func (c *checker) checkTTL() {
 		if p.TTL == 0 && c.TTL == 0 || p.Outcome != Confirmed || !c.direct(p) || c.Type == MQTTClean {
 			continue
 		}
-		expired := p.To + min(cmp.Or(p.TTL, Never), cmp.Or(c.scaled(c.TTL, p.To), Never))
+		expired := c.lastArrival(attempts, d) + min(cmp.Or(p.TTL, Never), cmp.Or(c.scaled(c.TTL, p.To), Never))
 		latest := c.afterRejoins(p.From, expired)
 		inTime := c.left(d) <= expired+c.clockError()
 		rested := !inTime && c.left(d) <= latest+c.clockError()
@@ -93,6 +93,18 @@ func (c *checker) checkTTL() {
 		excused := rested || c.mayComeLate(d, latest) || (d.By.Protocol == MQTT && d.Marked)
 		c.judge("ttl", inTime, excused, "a message was delivered after its TTL", d.ID)
 	}
+}
+
+// lastArrival returns when the message of d has reached its queue at the latest, which starts its TTL. An
+// attempt that was not confirmed can arrive after the confirmed one, if a node held it while it was cut off.
+func (c *checker) lastArrival(attempts []*Publish, d *Delivery) time.Duration {
+	last := attempts[len(attempts)-1].To
+	for _, at := range c.Exits[d.ID].Entered {
+		if len(attempts) > 1 && at <= d.From {
+			last = max(last, at)
+		}
+	}
+	return last
 }
 
 // afterRejoins moves the deadline of a message by the rejoins in its life. "Until the node starts,

@@ -125,6 +125,13 @@ var tolerances = map[string]tolerance{
 		seen := &Sighting{Span: either(planted, at(45), at(47)), Found: Present}
 		s.CheckTemporary(&Temporary{Lifetime: Expiring, Uses: []*Use{{Begin: at(38), End: at(40)}}, Sightings: []*Sighting{seen}})
 	}},
+	"an earlier attempt arrives after the confirmed one": {"ttl", Traits{Type: Quorum}, false, func(s *sample, planted bool) {
+		s.Publishes[1].TTL, s.Deliveries[1].Span = time.Second, at(30)
+		first := *s.Publishes[1]
+		first.Span, first.Outcome = at(1), Open
+		s.Publishes = slices.Insert(s.Publishes, 1, &first)
+		s.Exits = map[string]Exit{first.ID: {Entered: []time.Duration{either(planted, at(30), at(28)).From}}}
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")
