@@ -341,9 +341,11 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 	if !c.RealTime && c.replicated(unsafe.To) && !c.During(unsafe, Alarm) {
 		read = min(read, held+travelTime)
 	}
+	// A node stops reading, and says why once the queue has the earlier settlements. A client can leave in between.
+	dismissed := d.By.Err != nil || c.During(Span{held, min(d.By.To, read)}, Drain, node)
 	switch {
 	case d.By.To <= held+c.clockError() && (c.RealTime || d.To > by || d.Outcome == Open): // the consumer has left with it
-	case d.By.Err != nil && d.By.To <= read+c.clockError(): // or was sent away
+	case dismissed && d.By.To <= read+c.clockError(): // or was sent away
 	case c.doubts(unfitNode, node).touch(unsafe) && (c.RealTime || d.By.To <= c.storedBy(held)+lateTime):
 	case c.leftUnread(d, held), c.lostUnread(node, held, by):
 	case c.outlived(d, by), c.doubts(lostDisk, node).touch(Span{d.From, by}), c.doubts(lostSettlement, node).touch(unsafe):

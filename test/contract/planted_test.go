@@ -132,6 +132,12 @@ var tolerances = map[string]tolerance{
 		s.Publishes = slices.Insert(s.Publishes, 1, &first)
 		s.Exits = map[string]Exit{first.ID: {Entered: []time.Duration{either(planted, at(30), at(28)).From}}}
 	}},
+	"a consumer leaves just before it is sent away": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.repeat(true)
+		s.Deliveries[2].By = &Connection{Span: Span{at(20).From, Never}, Node: "own", Prefetch: 1}
+		s.consumer.To = s.Deliveries[1].To + travelTime/2
+		s.hold(Drain, either(planted, "own", "third"), 10, 12)
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")
