@@ -242,7 +242,7 @@ func (p *pair) insist(e event, s *site, request func(*testcluster.Node) error) e
 	return eventually(func() error {
 		n, from := pick(rng, p.nodesOf(s)...), p.Now()
 		err := p.Record(contract.Incident{Name: "request", Nodes: []string{n.Name}, Detail: string(e.Part)}, func() error { return request(n) })
-		p.Judge("command", err == nil, p.hindered(from), "%s through %s from %v to %v: %v", e.Part, n.Name, from, p.Now(), err)
+		p.Judge("command", err == nil, p.hindered(from) || p.converting(from), "%s through %s from %v to %v: %v", e.Part, n.Name, from, p.Now(), err)
 		return err
 	})
 }
@@ -252,6 +252,14 @@ func (p *pair) hindered(since time.Duration) bool {
 	p.Lock()
 	defer p.Unlock()
 	return p.during(contract.Span{From: since, To: p.Now()}, slices.Concat(nodeFaults, linkFaults, siteFaults, shortages, parts{join, leave})...)
+}
+
+// converting reports whether the standby may have been repeating conversions since then. It does that one
+// queue at a time, and a switchover waits for it.
+func (p *pair) converting(since time.Duration) bool {
+	p.Lock()
+	defer p.Unlock()
+	return p.during(contract.Span{From: since, To: p.Now()}, convert)
 }
 
 func (p *pair) addresses(s *site) (list []string) {

@@ -65,6 +65,11 @@ var widened = map[string]func(p *pair, planted bool){
 		time.Sleep(5*time.Second + given(planted, 2*time.Second))
 		p.Judge("command", false, p.hindered(p.Now()), "a hand-back has failed")
 	},
+	"command, during a conversion": func(p *pair, planted bool) {
+		p.suffer(convert)
+		time.Sleep(given(planted, 7*time.Second))
+		p.Judge("command", false, p.converting(p.Now()), "a switchover has failed")
+	},
 	"process": func(p *pair, planted bool) {
 		n := &failsOnce{store.ErrNoSpace}
 		if planted {
