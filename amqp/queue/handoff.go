@@ -16,8 +16,12 @@ type transfer struct {
 	// drained is closed when the paused queue has no dead letters left. It is nil unless Pause
 	// waits.
 	drained chan struct{}
-	copied  *Handoff // the handoff that is copying the running queue, or nil
+	copied  *Handoff    // the handoff that is copying the running queue, or nil
+	leaving atomic.Bool // see Queue.Leaving
 }
+
+// Leaving reports whether a Handoff has paused the queue, and has not been aborted. It takes no lock.
+func (q *Queue) Leaving() bool { return q.transfer.leaving.Load() }
 
 // Handoff moves a queue to another engine, usually on another node:
 //
@@ -94,6 +98,7 @@ func (d *Handoff) tryPause(ctx context.Context) error {
 		}
 		q.life.becomeMoving()
 		d.paused = true
+		q.transfer.leaving.Store(true)
 		q.transfer.endCopy()
 		quiet = make(chan struct{})
 		q.transfer.drained = quiet
@@ -147,6 +152,7 @@ func (d *Handoff) Abort() {
 		q.transfer.endCopy()
 		if d.paused && q.life.is(stateMoving) {
 			q.transfer.end()
+			q.transfer.leaving.Store(false)
 			q.reopen()
 		}
 	}})

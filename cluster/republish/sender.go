@@ -161,11 +161,18 @@ func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 }
 
 // sendLater leaves l.Records[letter] with the source queue if it cannot go to the target at once:
-// the target is on another node, its disk is tight, earlier messages still wait for it, or the two
-// queues have different logs. It returns false if the caller must send the message now. It may be
-// called only during the callback that passed l.
+// the target is on another node or moving there, its disk is tight, earlier messages still wait for
+// it, or the two queues have different logs. It returns false if the caller must send the message
+// now. It may be called only during the callback that passed l.
 func sendLater(to *routing.Queue, l *queue.DeadLetterBatch, letter int) bool {
-	return !to.Tapped() && (l.Apart() || !to.Local() || l.InLine(to.Def.ID)) && l.SendLater(to.Def.ID, letter)
+	return !to.Tapped() && (l.Apart() || !stays(to) || l.InLine(to.Def.ID)) && l.SendLater(to.Def.ID, letter)
+}
+
+// stays reports whether a queue is on this node, and is not moving away. What is sent at once to one that
+// moves follows it through SendAway, and later messages would overtake that.
+func stays(q *routing.Queue) bool {
+	h, moves := q.Handle.(interface{ Leaving() bool })
+	return q.Local() && !(moves && h.Leaving())
 }
 
 // Send publishes all parts of o. A message with a single, local target moves in one transaction.

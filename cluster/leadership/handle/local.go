@@ -29,6 +29,12 @@ func (q *Queue) enter() *queue.Queue {
 
 func (q *Queue) leave() { q.localCalls.Add(-1) }
 
+// Leaving is queue.Queue.Leaving for the local engine, and false without one.
+func (q *Queue) Leaving() bool {
+	e := q.local.Load()
+	return e != nil && e.Leaving()
+}
+
 // updateDirect enables the fast path for publications if the engine is local and no numbered
 // publication is unanswered. mu is held.
 func (q *Queue) updateDirect() {
