@@ -50,8 +50,17 @@ func (h *History) CheckRetained(t *Topic) {
 			}
 		}
 		ok := slices.ContainsFunc(possible, func(c *Change) bool { return c.Value == r.Value })
-		h.Judge("retained", ok, false, "%s has %q on %s in %v, after\n  %s", t.Name, r.Value, r.Node, r.Span, strings.Join(texts(possible), "\n  "))
+		h.Judge("retained", ok, r.Value == "" && h.missesStore(t, r), "%s has %q on %s in %v, after\n  %s", t.Name, r.Value, r.Node, r.Span, strings.Join(texts(possible), "\n  "))
 	}
+}
+
+// missesStore reports whether the node of r has been cut off since before the first confirmed change of t.
+// It may then not know that the vhost has an MQTT store, and "continues with what it has".
+func (h *History) missesStore(t *Topic, r *Read) bool {
+	first := slices.IndexFunc(t.Changes, func(c *Change) bool { return c.Confirmed })
+	return first >= 0 && slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
+		return i.Effect&Isolate != 0 && i.strikes(r.Node) && i.From <= t.Changes[first].To && i.Overlaps(r.Span)
+	})
 }
 
 // A Will is an accepted MQTT connection that has a will.

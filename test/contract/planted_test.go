@@ -138,6 +138,17 @@ var tolerances = map[string]tolerance{
 		s.consumer.To = s.Deliveries[1].To + travelTime/2
 		s.hold(Drain, either(planted, "own", "third"), 10, 12)
 	}},
+	"a delayed message gets a new leader while it waits for its other queue": {"repeat", Traits{Type: Quorum, Entry: true, FannedOut: true}, true,
+		func(s *sample, planted bool) {
+			s.repeat(false)
+			s.Publishes[1].Delay = time.Second
+			s.hold(Crash, "other", 1, 31)
+			s.DelayTakeovers = seconds(either[time.Duration](planted, 29, 5))
+		}},
+	"a node is cut off before it knows of retained messages": {"retained", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.hold(Isolate, "own", either[time.Duration](planted, 20, 22), 30)
+		s.CheckRetained(&Topic{Changes: []*Change{{Span: at(21), Value: "first", Confirmed: true}}, Reads: []*Read{{Span: at(25), Node: "own"}}})
+	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)
 		s.consumer.Node = either(planted, "own", "third")

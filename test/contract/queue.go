@@ -79,7 +79,9 @@ type Queue struct {
 	Copies      map[string]int  // how often each message has entered it, as far as the driver can see that
 	Exits       map[string]Exit // by message; nil unless the driver sees those of all engines
 	Takeovers   []time.Duration // when it got a new engine; only a driver on fake time sees that
-	Paused      Span            // when all nodes knew it to be paused
+	// DelayTakeovers is the same for the store of its delaying exchange.
+	DelayTakeovers []time.Duration
+	Paused         Span // when all nodes knew it to be paused
 }
 
 // A Protocol is what a connection speaks.

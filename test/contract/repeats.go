@@ -23,6 +23,9 @@ func (c *checker) copied(id string, by time.Duration) bool {
 		// "A delayed message that is in flight to several queues [...] may reach some of them twice." It is
 		// for as long as one of them is out of reach.
 		awaitsOther := p.Delay > 0 && c.FannedOut && c.troubled(arrived)
+		if awaitsOther && tookOver(c.DelayTakeovers, onTheWay) { // balancing needs no fault
+			return true
+		}
 		if c.capacity() == 0 && c.MaxRate == 0 && c.MaxStored == 0 && !c.During(arrived, Alarm) && !awaitsOther {
 			onTheWay = arrived
 		}

@@ -112,7 +112,8 @@ func (w *world) noteWitnessed() {
 	w.Lock()
 	defer w.Unlock()
 	for _, q := range w.Queues {
-		q.Takeovers = w.takeovers(q.Name)
+		vhost, _, _ := strings.Cut(q.Name, "/")
+		q.Takeovers, q.DelayTakeovers = w.takeovers(q.Name), w.takeovers(vhost+"/amq.delayed."+entryExchange)
 		w.witness.about(q.Name, func(t *testimony) {
 			if len(t.starts) > 0 { // streams and clean sessions have no such engine
 				q.Copies, q.Exits = maps.Clone(t.copies), maps.Clone(t.exits)
