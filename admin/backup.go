@@ -155,29 +155,37 @@ func (svc *backupService) hasDeadLetterExchange(q *meta.Queue) bool {
 	})
 }
 
-// SaveQueue runs on the queue's leader.
+// SaveQueue runs on the queue's leader. Any node reads a stream or an MQTT store that has replicas.
 func (svc *backupService) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreamingServer[adminv1.SaveQueueResponse]) error {
 	ctx := stream.Context()
 	q := svc.broker.State().QueueByID(r.GetId())
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
 	}
-	if q.Role() == meta.RoleMQTTStore {
-		return svc.saveRetained(ctx, q, stream.Send)
+	if svc.broker.Refills(q) {
+		return status.Errorf(codes.Unavailable, "node '%s' is rejoining, and has yet to restore the messages", text(ownName(svc.broker)))
 	}
-	if q.IsStream() {
-		return svc.saveStream(ctx, q, r, stream.Send)
+	var engine *queue.Queue
+	var conn grpc.ClientConnInterface
+	var err error
+	if q.IsStream() || q.Role() == meta.RoleMQTTStore {
+		conn, err = svc.peers.onlyHolder(ctx, q) // no other node knows whether it is rejoining
+	} else {
+		engine, conn, err = svc.peers.engineFor(ctx, q)
 	}
-	engine, conn, err := svc.peers.engineFor(ctx, q)
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
-	}
-	if conn != nil {
+	case conn != nil:
 		answers, err := adminv1.NewBackupServiceClient(conn).SaveQueue(svc.peers.forPeer(ctx), r)
 		if err != nil {
 			return err
 		}
 		return paging.Each(answers.Recv, stream.Send)
+	case q.Role() == meta.RoleMQTTStore:
+		return svc.saveRetained(ctx, q, stream.Send)
+	case q.IsStream():
+		return svc.saveStream(ctx, q, r, stream.Send)
 	}
 	return svc.saveEngine(q, engine, r, stream)
 }

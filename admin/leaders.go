@@ -63,6 +63,18 @@ func (p *peers) engineFor(ctx context.Context, q *meta.Queue) (*queue.Queue, grp
 	return nil, nil, errMoving(q)
 }
 
+// onlyHolder returns a connection to the node with the only copy of q. That is nil for this node, for a
+// queue with several copies, and for a request that has been forwarded already.
+func (p *peers) onlyHolder(ctx context.Context, q *meta.Queue) (grpc.ClientConnInterface, error) {
+	s := p.broker.State()
+	for n := range s.Nodes() {
+		if s.OnlyOn(q, n.Name) && !fromPeer(ctx) {
+			return p.find(n.Name)
+		}
+	}
+	return nil, nil
+}
+
 func errMoving(q *meta.Queue) error {
 	return status.Errorf(codes.Unavailable, "queue '%s' in vhost '%s' is on its way to another node, try again", text(q.Name), text(q.VHost))
 }

@@ -115,6 +115,11 @@ func (b *Broker) Frozen(q *meta.Queue) bool {
 	return b.policies.freezer.covers(b.State(), q)
 }
 
+// Refills reports whether q may lack messages that the rejoin of this node has saved.
+func (b *Broker) Refills(q *meta.Queue) bool {
+	return b.opts.Rejoining && b.opts.Network != nil && b.State().OnlyOn(q, b.NodeID())
+}
+
 // RestoresAll reports whether this node serves a cluster whose full restore is unfinished.
 func (b *Broker) RestoresAll() bool {
 	_, unfinished := UnfinishedRestores(b.State())[restoreParameter]

@@ -211,6 +211,44 @@ func TestRejoinSparesASuccessor(t *testing.T) {
 	})
 }
 
+// TestBackupDuringARejoin asks another node for a backup while the rejoining one has yet to fill its queues.
+func TestBackupDuringARejoin(t *testing.T) {
+	t.Parallel()
+	for kind, args := range map[string]amqp.Table{
+		"classic": nil,
+		"quorum":  {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1},
+		"stream":  {"x-queue-type": "stream", "x-initial-cluster-size": 1},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			testcluster.Run(t, func(t *testing.T) {
+				c := newThree(t)
+				ch := c.channel(t, 0)
+				ch.declare("mail", args)
+				ch.send("", "mail", nil, "first")
+				create := func() (backup.Info, error) {
+					return backup.Create(t.Context(), c.Nodes[1].Admin(), t.TempDir(), backup.CreateOptions{})
+				}
+				c.stop(0)
+				cfg, log := c.Nodes[0].Offline()
+				var refusal error
+				orPanic(Rejoin(t.Context(), cfg, log, func(line string) {
+					if strings.HasPrefix(line, "Restoring") {
+						_, refusal = create()
+					}
+				}))
+				if refusal == nil || !strings.Contains(refusal.Error(), "is rejoining") {
+					t.Errorf("the backup does not fail for the queue that lacks its message: %v", refusal)
+				}
+				c.start(0)
+				if info := orPanic(create()); info.Messages != 1 {
+					t.Errorf("the backup after the rejoin has %d messages, want 1", info.Messages)
+				}
+			})
+		})
+	}
+}
+
 // TestRejoinAfterAMove gives a node the files that it has if it stops after it has received a queue,
 // and before it has learnt of the move. Its copy counts only if the cluster still has the queue there.
 func TestRejoinAfterAMove(t *testing.T) {
