@@ -111,7 +111,8 @@ type Groups struct {
 	queues map[uint64]usedQueue // by id
 	// since records since when each preferred leader has been continuously available.
 	since map[string]time.Time
-	// cutOff has the nodes whose links were lost while they were silent, and are not up again.
+	// cutOff has the nodes whose links were lost while they were silent or this node was withdrawn, and
+	// are not up again.
 	cutOff map[string]bool
 	// away records since when each member has been unreachable. Only watch uses it, on the metadata
 	// leader.

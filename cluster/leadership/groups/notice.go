@@ -10,7 +10,7 @@ import (
 
 // Linked records that the link to node is up or lost. It does not block.
 func (g *Groups) Linked(node string, up bool) {
-	g.noteCutOff(node, !up && g.opts.Cluster.Silent(node))
+	g.noteCutOff(node, !up && (g.opts.Cluster.Silent(node) || g.opts.Cluster.Withdrawn()))
 	if up {
 		g.announce(node)
 		g.resume(node)
@@ -47,8 +47,8 @@ func (g *Groups) noteCutOff(node string, is bool) {
 	}
 }
 
-// returning returns the nodes that are heard again after a cut, and have no link yet. Raft can elect a
-// leader before that, and their clients may hold deliveries.
+// returning returns the nodes that are heard after a cut or this node's withdrawal, and have no link yet.
+// Raft can elect a leader before that, and their clients may hold deliveries.
 func (g *Groups) returning() []string {
 	g.mu.Lock()
 	nodes := slices.Collect(maps.Keys(g.cutOff))
