@@ -216,7 +216,7 @@ func (c *checker) doubts(d doubt, node string) windows {
 				w.From -= i.Undoes
 			}
 			switch {
-			case e.doubt != d, e.effects&i.Effect == 0:
+			case e.doubt != d, e.effects&c.effectOf(i, d) == 0:
 			case e.effects == Convert && !c.RealTime:
 			case d == lostMemory && i.Effect&Passing != 0:
 			case e.place == twoNodes && len(i.Nodes) > 0:
@@ -235,6 +235,17 @@ func (c *checker) doubts(d doubt, node string) windows {
 	slices.SortFunc(ws, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
 	c.answers[question{d, node}] = ws
 	return ws
+}
+
+// effectOf returns the effect of i on a doubt. A node that joins relays to an isolated one, which does not
+// know it and so cannot call back. That node learns that it is behind, but takes no snapshot from a leader
+// that it cannot ask. "If that lasts, the node becomes unfit."
+func (c *checker) effectOf(i *Incident, d doubt) Effect {
+	joins := func(o *Incident) bool { return o.Effect&Join != 0 && o.Overlaps(i.Span) }
+	if (d == sentAway || d == unfitNode) && i.Effect&Isolate != 0 && slices.ContainsFunc(c.Incidents, joins) {
+		return i.Effect | Stall
+	}
+	return i.Effect
 }
 
 // relayed reports whether i is a cut on fake time around which a third node is well, and can relay.

@@ -36,6 +36,7 @@ const (
 	ClockJump   // the wall clock of all nodes is set
 	Switch      // another cluster may take over the clients
 	WrongClock  // the wall clock of the node is wrong
+	Join        // the cluster gets another node, whose links no earlier incident strikes
 	Passing     // the other effects end within cluster.silence_timeout, so the node keeps all that it has
 
 	// Losses can end a node, or a connection between nodes.

@@ -2,6 +2,7 @@ package contract
 
 import (
 	"fmt"
+	"io"
 	"slices"
 	"testing"
 	"time"
@@ -148,6 +149,11 @@ var tolerances = map[string]tolerance{
 	"a node is cut off before it knows of retained messages": {"retained", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.hold(Isolate, "own", either[time.Duration](planted, 20, 22), 30)
 		s.CheckRetained(&Topic{Changes: []*Change{{Span: at(21), Value: "first", Confirmed: true}}, Reads: []*Read{{Span: at(25), Node: "own"}}})
+	}},
+	"a node that joins shows an isolated one that it is behind": {"interrupted", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
+		s.Connections = append(s.Connections, &Connection{Span: Span{0, at(25).From}, Node: "own", Err: io.EOF})
+		s.hold(Isolate, "own", 12, 30)
+		s.strike(Join, "other", either[time.Duration](planted, 14, 11))
 	}},
 	"a stalled node reads no settlements": {"again", Traits{Type: Quorum}, true, func(s *sample, planted bool) {
 		s.sendAway(10)

@@ -48,7 +48,7 @@ var effects = map[part]contract.Effect{
 	kill: contract.Crash, killAll: contract.Crash, damage: contract.PowerCut,
 	powerCut: contract.Crash | contract.PowerCut, blackout: contract.Crash | contract.PowerCut,
 	laggingPowerCut: contract.Crash | contract.PowerCut, laggingBlackout: contract.Crash | contract.PowerCut,
-	restart: contract.Stop, leave: contract.Stop | contract.Drain, join: contract.Slow, drain: contract.Drain,
+	restart: contract.Stop, leave: contract.Stop | contract.Drain, join: contract.Slow | contract.Join, drain: contract.Drain,
 	slowDisk: contract.Slow | contract.Sicken, slowLink: contract.Slow, hungDisk: contract.Stall,
 	sickDisk: contract.Slow | contract.Sicken, sickNetwork: contract.Slow | contract.Sicken,
 	isolate: contract.Isolate, cutLink: contract.Cut, resetLink: contract.Reset,
